@@ -7,8 +7,10 @@ Here it is started and stopped, and its group changed; its calls are in `key_cal
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 from types import TracebackType
@@ -16,7 +18,7 @@ from typing import IO
 
 from quorate.consensus import operations
 from quorate.consensus.config import LedgerConfig
-from quorate.consensus.errors import ConsensusError, NoQuorum, Refused
+from quorate.consensus.errors import ConsensusError, NoQuorum, OutcomeUnknown, Refused
 from quorate.consensus.key_calls import TIMEOUT_S, KeyCalls
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
@@ -33,6 +35,8 @@ from quorate.consensus.transport.resolver import split_address
 
 MEMBERSHIP_TIMEOUT_S = 15.0  # a new node is fed the snapshot before it counts
 HAND_OVER_S = 1.0
+
+GroupEdit = Callable[[set[str]], set[str]]
 
 
 class KeyService(KeyCalls, KeyReads):
@@ -156,36 +160,41 @@ class KeyService(KeyCalls, KeyReads):
 
     def add_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
         """-> the new group. Refused while another change is under way, or when the group is not what this node knows."""
-        return result(self._start_adding(node, timeout_s), timeout_s)
+        return self._change(_adding(node), timeout_s)
 
     async def aadd_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        return await aresult(self._start_adding(node, timeout_s), timeout_s)
+        return await self._achange(_adding(node), timeout_s)
 
     def remove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
         """-> the new group. The node may be down; one that leaves should be stopped afterwards."""
-        return result(self._start_removing(node, timeout_s), timeout_s)
+        return self._change(lambda group: group - {node}, timeout_s)
 
     async def aremove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        return await aresult(self._start_removing(node, timeout_s), timeout_s)
+        return await self._achange(lambda group: group - {node}, timeout_s)
 
     def hand_over(self, successor: str, *, timeout_s: float = HAND_OVER_S) -> bool:
         """If this node leads, the member `successor` is to lead from now on. False: this node still leads when the time is over, as that
         one lacks entries or is not there."""
         return self._started().hand_over(successor, timeout_s)
 
-    def _start_adding(self, node: str, timeout_s: float) -> Future[tuple[str, ...]]:
-        try:
-            split_address(node)
-        except ValueError as error:
-            raise Refused(f"{node!r} cannot be added to the group: {error}") from None
-        before = self.members()
-        return self._start_change(before, {*before, node}, timeout_s)
+    def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
+        """A barrier comes first: a replica that lags may find nothing to change, and would call that a success."""
+        deadline = time.monotonic() + timeout_s
+        with _before_any_change():
+            self.barrier(timeout_s=timeout_s)
+        left_s = max(0.0, deadline - time.monotonic())
+        return result(self._start_change(edit, left_s), left_s)
 
-    def _start_removing(self, node: str, timeout_s: float) -> Future[tuple[str, ...]]:
-        before = self.members()
-        return self._start_change(before, {*before} - {node}, timeout_s)
+    async def _achange(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
+        deadline = time.monotonic() + timeout_s
+        with _before_any_change():
+            await self.abarrier(timeout_s=timeout_s)
+        left_s = max(0.0, deadline - time.monotonic())
+        return await aresult(self._start_change(edit, left_s), left_s)
 
-    def _start_change(self, before: tuple[str, ...], after: set[str], timeout_s: float) -> Future[tuple[str, ...]]:
+    def _start_change(self, edit: GroupEdit, timeout_s: float) -> Future[tuple[str, ...]]:
+        before = self.members()
+        after = edit(set(before))
         if after != set(before):
             return self._calls.start(operations.change_group(before, after), timeout_s)
         unchanged: Future[tuple[str, ...]] = Future()
@@ -194,6 +203,23 @@ class KeyService(KeyCalls, KeyReads):
 
     def _send(self, call: Call, call_id: str | None) -> None:
         self._started().call(call, call_id)
+
+
+def _adding(node: str) -> GroupEdit:
+    try:
+        split_address(node)
+    except ValueError as error:
+        raise Refused(f"{node!r} cannot be added to the group: {error}") from None
+    return lambda group: group | {node}
+
+
+@contextmanager
+def _before_any_change() -> Iterator[None]:
+    """Whatever becomes of a barrier without an answer, no change was proposed."""
+    try:
+        yield
+    except OutcomeUnknown as error:
+        raise NoQuorum("no majority answered in time, and the group was not changed: ask again") from error
 
 
 def _check_loopback(address: str) -> None:

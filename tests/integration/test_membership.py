@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import threading
 import time
@@ -234,3 +235,25 @@ def test_a_lost_disk_may_be_replaced_by_an_empty_one_and_does_no_harm_before_it_
     eventually(lambda: all(group.services[lost].executed(keys)))
     group.stop(leader)
     assert group.services[lost].is_executed(keys[0], linearizable=True, timeout_s=WITHIN_S)  # it counts again
+
+
+def test_a_node_that_missed_a_removal_does_not_say_that_the_member_is_back(group: Group) -> None:
+    leader = group.leader()
+    lagging, removed = (address for address in group.addresses[:3] if address != leader)
+    fourth = group.addresses[3]
+    group.start(fourth, joining=True)
+    group.stop(lagging)
+    group.services[leader].add_member(fourth, timeout_s=WITHIN_S)
+    group.services[leader].remove_member(removed, timeout_s=WITHIN_S)
+    for address in (leader, removed, fourth):
+        group.stop(address)
+
+    alone = group.start(lagging)
+    with pytest.raises(NoQuorum):
+        alone.add_member(removed, timeout_s=0.5)
+    with pytest.raises(NoQuorum):
+        asyncio.run(alone.aremove_member(fourth, timeout_s=0.5))
+
+    for address in (leader, removed, fourth):
+        group.start(address)
+    assert set(alone.add_member(removed, timeout_s=WITHIN_S)) == set(group.addresses)
