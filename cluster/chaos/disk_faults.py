@@ -1,13 +1,15 @@
-"""Faults of what the ledger of a node is written to: it fails, is lost, rots, is full or slow (shell)."""
+"""Faults of what the ledger of a node is written to: it fails, turns read-only, is lost, rots, is full or slow (shell)."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.chaos.faults import AT_ONCE, DOWN_S, PAUSED_S, NothingToStrike
-from quorate.cluster.chaos.plan import Target
+from quorate.cluster.chaos.faults import AT_ONCE, DOWN_S, NO_RESTARTS, PAUSED_S, NothingToStrike
+from quorate.cluster.chaos.plan import Maintenance, Target
 from quorate.cluster.chaos.site import Site
+
+ALL_VOTES_NEEDED = ()  # of a group with one member less, a lost ledger may be no minority
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,6 +21,7 @@ class FailDisk:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
     heals_s: float = 3.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         for name in names:
@@ -32,6 +35,32 @@ class FailDisk:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RefuseWrites:
+    """Writes of the ledger end with `write_errno`, or only its flushes with `flush_errno`: then what was written may be there or not. The
+    node ends by itself, and starts again on a disk that works."""
+
+    name: str
+    write_errno: int = 0
+    flush_errno: int = 0
+    target: Target = Target.NODE
+    lasts_s: tuple[float, float] = DOWN_S
+    heals_s: float = 3.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
+
+    def begin(self, site: Site, names: Sequence[str]) -> None:
+        for name in names:
+            site.machines.set_disk(name, write_errno=self.write_errno, flush_errno=self.flush_errno)
+
+    def end(self, site: Site, names: Sequence[str]) -> None:
+        try:
+            site.await_ends(names)
+        finally:
+            for name in names:
+                site.machines.set_disk(name)
+            site.start(names)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class WipeDisk:
     """A node dies with its disk, and starts again with an empty one. The fault ends when it has everything from the others: a second loss
     before that may be one too many, which no group survives."""
@@ -40,6 +69,7 @@ class WipeDisk:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
     heals_s: float = 5.0
+    admits: tuple[Maintenance, ...] = ALL_VOTES_NEEDED
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         _require_minority(site, names)
@@ -60,6 +90,7 @@ class RotDisk:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = AT_ONCE
     heals_s: float = 5.0
+    admits: tuple[Maintenance, ...] = ALL_VOTES_NEEDED
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         _require_minority(site, names)
@@ -82,6 +113,7 @@ class SpoilDisk:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 1.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         for name in names:

@@ -1,6 +1,6 @@
 """The kinds of faults: each strikes a part of a site, and undoes it when its time is over (shell).
 
-Another kind is a class with the same four fields and two methods, and a line in `kinds.py`. A kind that stops processes
+Another kind is a class with the same five fields and two methods, and a line in `kinds.py`. A kind that stops processes
 keeps in mind which, as nobody else knows it; a fault has ended before the next begins.
 """
 
@@ -14,7 +14,7 @@ from typing import Protocol
 import psutil
 
 from quorate.cluster.chaos.network import Way
-from quorate.cluster.chaos.plan import Kind, Target
+from quorate.cluster.chaos.plan import Kind, Maintenance, Target
 from quorate.cluster.chaos.proxy import Rule
 from quorate.cluster.chaos.site import Site
 from quorate.cluster.local.process_ends import send
@@ -26,6 +26,8 @@ STILL_S = (
     20.0,
 )  # after 11 s the session of a silent node is closed, and others take over what its workers still run
 AT_ONCE = (0.0, 0.0)
+ANY_MAINTENANCE = tuple(Maintenance)
+NO_RESTARTS = (Maintenance.MEMBERS,)  # beside a fault that holds the processes of nodes: a restart would undo it
 CUT = Rule(cut=True)
 LATE = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; an election waits for 0.4 s at least
 LOSSY = Rule(loss=0.1)
@@ -51,6 +53,7 @@ class Kill:
     target: Target
     lasts_s: tuple[float, float] = DOWN_S
     heals_s: float = 0.5
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.kill(names)
@@ -67,6 +70,7 @@ class Pause:
     target: Target
     lasts_s: tuple[float, float] = STILL_S
     heals_s: float = 0.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.signal(names, signal.SIGSTOP)
@@ -84,6 +88,7 @@ class StrikeWorker:
     lasts_s: tuple[float, float]
     target: Target = Target.NODE
     heals_s: float = 0.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
     _struck: list[psutil.Process] = field(default_factory=list, compare=False)
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
@@ -106,6 +111,7 @@ class Restart:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = AT_ONCE
     heals_s: float = 3.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         for name in names:
@@ -123,6 +129,7 @@ class StopBroker:
     target: Target = Target.BROKER
     lasts_s: tuple[float, float] = (0.2, 4.0)
     heals_s: float = 6.0
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.brokers.kill_first()
@@ -139,6 +146,7 @@ class PauseBroker:
     target: Target = Target.BROKER
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 2.0
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.brokers.signal_first(signal.SIGSTOP)
@@ -155,6 +163,7 @@ class KillRelay:
     target: Target = Target.RELAY
     lasts_s: tuple[float, float] = DOWN_S
     heals_s: float = 0.5
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.orders.kill_relay()
@@ -171,6 +180,7 @@ class FailOver:
     target: Target = Target.BROKER
     lasts_s: tuple[float, float] = (4.0, 12.0)  # the controller notices after 3 s
     heals_s: float = 6.0
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.brokers.kill_with_tail()
@@ -190,6 +200,7 @@ class Disturb:
     rule: Rule = CUT
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 0.5
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.network.strike(names, self.ways, self.rule)
@@ -206,6 +217,7 @@ class ResetConnections:
     target: Target = Target.ALL_NODES
     lasts_s: tuple[float, float] = AT_ONCE
     heals_s: float = 0.5
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         site.network.reset(names)
@@ -222,6 +234,7 @@ class UseUpDescriptors:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 0.5
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         if not {view.name for view in site.views()}.issuperset(names):
@@ -243,6 +256,7 @@ class UseUpMemory:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 3.0
+    admits: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         for name in names:
@@ -267,6 +281,7 @@ class SetClock:
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 0.0
+    admits: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         for name in names:

@@ -21,7 +21,7 @@ PATIENT = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
 AT_REST_S = 0.1  # a process that has ended writes nothing more
 
 
-@handler(lane="cpu-short", retry=PATIENT)
+@handler(lane="cpu-short", guarantee="at-least-once", retry=PATIENT)
 def chaos_append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
     _append(effects, work, number, work_s, context)
 
@@ -31,7 +31,7 @@ def chaos_at_most_once(effects: str, work: str, number: int, work_s: float, cont
     _append(effects, work, number, work_s, context)
 
 
-@handler(lane="io-short", retry=PATIENT)
+@handler(lane="io-short", guarantee="at-least-once", retry=PATIENT)
 def chaos_limited(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
     began_s = now_s()
     time.sleep(work_s)
@@ -51,7 +51,7 @@ def _number_of(fire_time: datetime) -> int:
     return round(fire_time.timestamp() * 1000)
 
 
-@handler
+@handler(guarantee="at-least-once")
 def chaos_burden(data: bytes) -> None:
     """Its submit needed some memory."""
 

@@ -69,7 +69,8 @@ class Transfer:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Struck:
     """A fault as it came. `trouble`: what went wrong with the fault itself. `clock_off_s`: how wrong it made a clock, at most.
-    `may_lose`: what was accepted just before it counted as stored when only the broker had it that died."""
+    `may_lose`: what was accepted just before it counted as stored when only the broker had it that died. `maintenance`: what an
+    operator did meanwhile."""
 
     kind: str
     names: tuple[str, ...]
@@ -78,6 +79,7 @@ class Struck:
     trouble: str = ""
     clock_off_s: float = 0.0
     may_lose: bool = False
+    maintenance: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

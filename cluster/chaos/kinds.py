@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import signal
 
-from quorate.cluster.chaos.disk_faults import FailDisk, RotDisk, SpoilDisk, WipeDisk
+from quorate.cluster.chaos.disk_faults import FailDisk, RefuseWrites, RotDisk, SpoilDisk, WipeDisk
 from quorate.cluster.chaos.faults import (
     AT_ONCE,
     LATE,
@@ -58,6 +59,8 @@ KINDS: tuple[Fault, ...] = (
     Disturb(name="throttle a node", target=Target.NODE, rule=NARROW),
     ResetConnections(name="reset all connections"),
     FailDisk(name="fail the disk of a node"),
+    RefuseWrites(name="fail the disk of the leader at a flush", flush_errno=errno.EIO, target=Target.LEADER),
+    RefuseWrites(name="turn the disk of a node read-only", write_errno=errno.EROFS),
     WipeDisk(name="wipe the disk of a node"),
     RotDisk(name="rot the disk of a node"),
     SpoilDisk(name="fill the disk of a node", is_full=True),

@@ -1,4 +1,4 @@
-"""What each node believes of its machine: a wall clock that can be set and made to run fast, and a disk that can be full or slow (shell).
+"""What each node believes of its machine: a wall clock that can be set and made to run fast, and a full, slow or failing disk (shell).
 
 A copy of this file changes it in the node's process and its workers while they work: each Python imports a `sitecustomize` from its path
 when it starts, and a file that both sides share says what holds.
@@ -23,21 +23,23 @@ import sys
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 FILE = "QUORATE_CHAOS_MACHINE"  # in the environment of a node: the file that says what holds for it
 HOOK = "sitecustomize"
-_BELIEFS = struct.Struct("dddd")
+_BELIEFS = struct.Struct("ddddii")
 
 
 class Beliefs(NamedTuple):
     """`ahead_s`: of the clock, and `gains` more for each second of `monotonic`. `full`: since this moment the disk is; 0: it is not.
-    `flush_s`: what a flush takes beside its own time."""
+    `flush_s`: what a flush takes beside its own time. `write_errno`, `flush_errno`: what these fail with; 0: they work."""
 
     ahead_s: float = 0.0
     gains: float = 0.0
     full: float = 0.0
     flush_s: float = 0.0
+    write_errno: int = 0
+    flush_errno: int = 0
 
 
 class Machines:
@@ -60,10 +62,13 @@ class Machines:
         """From now on it is ahead by `ahead_s`, and by `gains` more each second."""
         self._tell(name, ahead_s=ahead_s - gains * time.monotonic(), gains=gains)
 
-    def set_disk(self, name: str, *, is_full: bool = False, flush_s: float = 0.0) -> None:
-        self._tell(name, full=time.monotonic() if is_full else 0.0, flush_s=flush_s)
+    def set_disk(
+        self, name: str, *, is_full: bool = False, flush_s: float = 0.0, write_errno: int = 0, flush_errno: int = 0
+    ) -> None:
+        full = time.monotonic() if is_full else 0.0
+        self._tell(name, full=full, flush_s=flush_s, write_errno=write_errno, flush_errno=flush_errno)
 
-    def _tell(self, name: str, **changes: float) -> None:
+    def _tell(self, name: str, **changes: Any) -> None:
         self._beliefs[name] = self._beliefs[name]._replace(**changes)
         with open(self._folder / name, "r+b" if (self._folder / name).exists() else "wb") as file:
             file.write(_BELIEFS.pack(*self._beliefs[name]))
@@ -79,11 +84,12 @@ class _Disk:
 
     def pwrite(self, handle: int, data: bytes | memoryview, offset: int) -> int:
         """As the kernel does it, of a piece that does not fit whole the part that does."""
+        _fail_with(_believed(self._shared).write_errno)
         if self._is_full():
             grows_bytes = max(0, offset + len(data) - os.fstat(handle).st_size)
             missing_bytes = max(0, grows_bytes - self._room_bytes)
             if missing_bytes and missing_bytes >= len(data):
-                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                _fail_with(errno.ENOSPC)
             self._room_bytes -= grows_bytes - missing_bytes
             data = data[: len(data) - missing_bytes]
         return self._pwrite(handle, data, offset)
@@ -99,7 +105,9 @@ class _Disk:
         self._unlink(path, dir_fd=dir_fd)
 
     def fdatasync(self, handle: int) -> None:
-        time.sleep(_believed(self._shared).flush_s)
+        believed = _believed(self._shared)
+        time.sleep(believed.flush_s)
+        _fail_with(believed.flush_errno)
         self._fdatasync(handle)
 
     def _is_full(self) -> bool:
@@ -107,6 +115,11 @@ class _Disk:
         if full != self._full:
             self._full, self._room_bytes = full, 0
         return full > 0
+
+
+def _fail_with(number: int) -> None:
+    if number:
+        raise OSError(number, os.strerror(number))
 
 
 def _believed(shared: mmap.mmap) -> Beliefs:

@@ -36,7 +36,8 @@ td.number { text-align: right; font-variant-numeric: tabular-nums; }
 code { font-size: 13px; } .broken { color: var(--kill); font-weight: 600; } .dim, svg text { color: var(--dim); fill: var(--dim); }
 .chart { overflow-x: auto; } svg text { font: 12px system-ui, sans-serif; } svg line { stroke: var(--line); }
 .kill { fill: var(--kill); } .pause { fill: var(--pause); } .restart { fill: var(--restart); }
-.cut, .delay, .lose, .throttle, .reset { fill: var(--network); } .fail, .wipe, .use { fill: var(--disk); }
+.cut, .delay, .lose, .throttle, .reset { fill: var(--network); }
+.fail, .turn, .wipe, .rot, .fill, .slow, .use { fill: var(--disk); }
 .set, .drift { fill: var(--clock); }
 .shade { opacity: .12; } .dots { stroke: var(--dot); stroke-width: 2.5; stroke-linecap: round; opacity: .6; }
 .mark { fill: none; stroke: var(--kill); stroke-width: 2; }
@@ -82,10 +83,11 @@ def _faults(verdict: Verdict) -> str:
     history = verdict.history
     rows = [
         f'<tr><td class="number">{fault.began_s - history.started_s:.1f} s<td>{escape(fault.kind)}<td>{escape(", ".join(fault.names))}'
-        f'<td class="number">{fault.ended_s - fault.began_s:.1f} s<td class="number">{wait_s:.1f} s<td>{escape(fault.trouble)}'
+        f'<td class="number">{fault.ended_s - fault.began_s:.1f} s<td class="number">{wait_s:.1f} s'
+        f"<td>{escape(fault.maintenance)}<td>{escape(fault.trouble)}"
         for fault, wait_s in zip(history.faults, recoveries(history), strict=True)
     ]
-    head = "<tr><th>at<th>fault<th>hit<th>lasted<th>all earlier tasks had run after<th>"
+    head = "<tr><th>at<th>fault<th>hit<th>lasted<th>all earlier tasks had run after<th>meanwhile<th>"
     return f"<table>{head}{''.join(rows)}</table>"
 
 

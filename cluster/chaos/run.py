@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,18 +23,20 @@ from quorate.cluster.chaos.judges import is_settled, may_be_lost
 from quorate.cluster.chaos.kinds import KINDS, KINDS_OF_SEVERAL_BROKERS
 from quorate.cluster.chaos.leaks import grown, left_behind
 from quorate.cluster.chaos.machines import Machines
+from quorate.cluster.chaos.maintenance import maintain
 from quorate.cluster.chaos.network import PROXY_HOST, Network
 from quorate.cluster.chaos.orders import Orders
+from quorate.cluster.chaos.own_parts import DEFAULTS, environment_of
 from quorate.cluster.chaos.plan import Planned, Target, plan_faults
 from quorate.cluster.chaos.site import Site
 from quorate.cluster.chaos.standing import end_schedule, set_up
 from quorate.cluster.chaos.submitter import Submitter
-from quorate.cluster.chaos.witness import Witness, guarantee_of
+from quorate.cluster.chaos.witness import Witness
 from quorate.cluster.chaos.workload import BANK, HANDLERS, LIMIT, draw_task, read_effects
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError, Unavailable
-from quorate.cluster.values.refusals import no_handler
+from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
@@ -47,25 +50,28 @@ OURS = "QUORATE_"  # settings of another cluster, which this one must not hear o
 KEPT = ("QUORATE_CACHE",)
 
 ENDED_ALONE = "a node ended by itself"
+NO_FAULT = "maintenance alone"  # its fault found nothing to strike
 
 Tell = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What a run is asked for. `module` and `task`: the user's own handler. `witness`: where its effects are seen. `database`: the URL of a
-    server for the accounts. `acks`: when a submit counts as stored, as for `quorate node`. `only`: each fault has one of these words in its
-    name; none: all faults."""
+    """What a run is asked for. `module` and `task`: the user's own handler, with its `guarantee`. `witness`: where its effects are
+    seen. `database`: the URL of a server for the accounts. `settings`: how the nodes behave, from the file `config` if there is one.
+    `only`: each fault has one of these words in its name; none: all faults."""
 
     seed: int
     length_s: float
     nodes: int = 3
     module: str = ""
     task: str = ""
+    guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
     witness: str = ""
     database: str = ""
     brokers: int = 1
-    acks: str = "1"
+    config: Path | None = None
+    settings: NodeSettings = DEFAULTS
     only: tuple[str, ...] = ()
 
     def command(self) -> list[str]:
@@ -73,9 +79,10 @@ class Order:
         own = ["--handlers", self.module, "--task", self.task] if self.task else []
         own += ["--witness", shown(self.witness)] if self.witness else []
         own += ["--database", shown(self.database)] if self.database else []
+        own += ["--config", str(self.config)] if self.config else []
         length = ["--minutes", f"{self.length_s / 60:g}", "--nodes", str(self.nodes)]
         if self.brokers > 1:
-            length += ["--brokers", str(self.brokers), "--acks", self.acks]
+            length += ["--brokers", str(self.brokers), "--acks", self.settings.acks]
         if self.only:
             length += ["--faults", ",".join(self.only)]
         return ["quorate", "chaos", "--seed", str(self.seed), *length, *own]
@@ -94,9 +101,7 @@ class Order:
 
 def run_chaos(order: Order, folder: Path, tell: Tell) -> History:
     """`folder` is empty; `tell` gets a line for people now and then. Raises `QuorateError` and `BrokerError` when it could not be run."""
-    witness, promised = None, Guarantee.AT_LEAST_ONCE
-    if order.witness:
-        witness, promised = Witness(order.witness), guarantee_of(order.module, order.task)
+    witness = Witness(order.witness) if order.witness else None
     with open_bank(folder / "accounts.sqlite", order.database) as bank:
         history = _play_all(order, folder, bank, tell)
         balances, transfers = read_bank(bank)
@@ -108,7 +113,7 @@ def run_chaos(order: Order, folder: Path, tell: Tell) -> History:
         balances=balances,
         opening_cents=OPENING_CENTS,
         witnessed=None if witness is None else witness.effects(),
-        own_guarantee=promised,
+        own_guarantee=order.guarantee,
     )
 
 
@@ -119,7 +124,6 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
         ended.enter_context(_own_environment({BANK: bank}))
         tell(f"starting {'a broker' if order.brokers == 1 else f'{order.brokers} brokers'} and {order.nodes} nodes")
         site = _build(order, folder / "cluster", effects, ended)
-        _require_handler(site, order.task)
         draw = partial(draw_task, order.seed, effects=effects, own_handler=order.task)
         with Client(site.addresses, timeout_s=ASKED_S) as client:
             set_up(client, effects)
@@ -147,9 +151,12 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
         order.nodes,
         modules,
         kafka=brokers.bootstrap,
+        workers=order.settings.workers or 1,
+        guarantee=order.settings.guarantee,
+        result_ttl_s=order.settings.result_ttl_s,
         peer_host=PROXY_HOST,
         kafka_by_node=[",".join(addresses) for addresses in kafka],
-        environment=lambda name: {**machines.environment(name), "QUORATE_ACKS": order.acks},
+        environment=lambda name: {**machines.environment(name), **environment_of(order.settings)},
     )
     nodes = cluster.plan()["nodes"]
     peers = {node["name"]: node["peer"] for node in nodes}
@@ -160,15 +167,9 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
     cluster.up()
     orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
     ended.callback(orders.close)
-    site = Site(cluster, brokers, network, machines, orders)
+    site = Site(cluster, brokers, network, machines, orders, order.settings.grace_s)
     ended.callback(site.close)
     return site
-
-
-def _require_handler(site: Site, name: str) -> None:
-    known = {handler for view in site.views() for handler in view.handlers}
-    if name and name not in known:
-        raise Refused(no_handler(name, known))
 
 
 def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[Struck]:
@@ -183,10 +184,14 @@ def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[
         names = _names(planned, kinds[planned.kind], site)
         lasts = f" for {planned.lasts_s:.1f} s" if planned.lasts_s else ""
         hit = f" ({', '.join(names)})" if names else ""
-        tell(f"{time.monotonic() - began:7.1f} s  {planned.kind}{hit}{lasts}; {len(submitter.accepted)} tasks so far")
+        meanwhile = f", while {planned.maintenance}" if planned.maintenance else ""
+        tell(
+            f"{time.monotonic() - began:7.1f} s  {planned.kind}{hit}{lasts}{meanwhile}; {len(submitter.accepted)} tasks so far"
+        )
         try:
-            struck = _play(planned, kinds[planned.kind], names, site)
-            faults.append(replace(struck, may_lose=order.acks == "1" and isinstance(kinds[planned.kind], FailOver)))
+            struck = _play_maintained(planned, kinds[planned.kind], names, site)
+            may_lose = order.settings.acks == "1" and isinstance(kinds[planned.kind], FailOver)
+            faults.append(replace(struck, may_lose=may_lose))
         except NothingToStrike as error:
             tell(f"           passed over: {error}")
     return faults + _ended_alone(site)
@@ -207,6 +212,26 @@ def _ended_alone(site: Site) -> list[Struck]:
 def _names(planned: Planned, kind: Fault, site: Site) -> tuple[str, ...]:
     leader = site.leader() if kind.target is Target.LEADER else None
     return (leader,) if leader else tuple(site.names[place] for place in planned.places)
+
+
+def _play_maintained(planned: Planned, kind: Fault, names: tuple[str, ...], site: Site) -> Struck:
+    """The fault, and beside it what the plan has an operator do."""
+    if planned.maintenance is None:
+        return _play(planned, kind, names, site)
+    with ThreadPoolExecutor(1, "chaos-maintenance") as operator:
+        maintained = operator.submit(maintain, planned.maintenance, site.names[planned.maintained], site)
+        began_s = time.time()
+        struck = Struck(kind=NO_FAULT, names=(site.names[planned.maintained],), began_s=began_s, ended_s=began_s)
+        try:
+            with suppress(NothingToStrike):
+                struck = _play(planned, kind, names, site)
+            maintained.result()
+        except Unavailable as error:
+            struck = replace(struck, trouble="; ".join(filter(None, (struck.trouble, str(error)))))
+        except BaseException:
+            site.is_ending.set()
+            raise
+    return replace(struck, maintenance=planned.maintenance.value)
 
 
 def _play(planned: Planned, kind: Fault, names: tuple[str, ...], site: Site) -> Struck:

@@ -25,7 +25,7 @@ def run_of(verdict: Verdict) -> Run:
     words = verdict.as_json()
     return {
         "began": datetime.fromtimestamp(history.started_s, UTC).isoformat(timespec="seconds"),
-        **{name: words[name] for name in ("kept", "seed", "minutes", "nodes", "submits", "tasks")},
+        **{name: words[name] for name in ("kept", "seed", "minutes", "nodes", "maintenance", "submits", "tasks")},
         "broken": {promise: len(found) for promise, found in words["broken"].items()},
         "recoveries_s": by_kind,
     }
@@ -69,8 +69,10 @@ def summary_of(runs: Sequence[Run]) -> str:
     waits = [wait_s for found in by_kind.values() for wait_s in found]
     hours = sum(run["minutes"] for run in runs) / 60
     tasks = sum(sum(run["tasks"].values()) for run in runs)
+    maintained = sum((Counter(run.get("maintenance", {})) for run in runs), Counter[str]())
     lines = [
         f"{len(runs)} runs, {hours:.1f} hours of faults, {tasks:,} tasks. {_broken(runs)}",
+        *(f"During {count} of the faults {what}." for what, count in sorted(maintained.items())),
         "",
         "| fault | times | recovery, p50 | p99 | longest |",
         "|---|---|---|---|---|",

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 import shutil
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -28,7 +29,7 @@ from quorate.cluster.values.views import NodeView
 
 LEADER_WITHIN_S = 3.0  # nobody may lead just now: that is no reason to wait with a fault
 WORKER_WITHIN_S = 10.0  # its node may have started just now
-RESTART_S = 30.0  # a node's own grace is 10 s
+END_S = 20.0  # for a node that is told to, beyond its grace
 LEDGER_S = 60.0  # until a node writes into its ledger: on a busy machine the others may still be starting
 LOOK_S = 0.1
 BURDEN_S, BURDEN_BYTES = 2.0, 100_000
@@ -38,15 +39,25 @@ LAST_WORDS_BYTES = 1 << 13
 
 
 class Site:
-    """`cluster` is up, over `brokers`, and its nodes reach one another and the broker through `network`."""
+    """`cluster` is up, over `brokers`, and its nodes reach one another and the broker through `network`. `grace_s`: their setting.
+
+    `is_ending`: the run is given up, and who works beside a fault is to stop."""
 
     def __init__(
-        self, cluster: LocalCluster, brokers: Brokers, network: Network, machines: Machines, orders: Orders
+        self,
+        cluster: LocalCluster,
+        brokers: Brokers,
+        network: Network,
+        machines: Machines,
+        orders: Orders,
+        grace_s: float,
     ) -> None:
         self._cluster, self.brokers, self.network, self.machines = cluster, brokers, network, machines
-        self.orders = orders
+        self.orders, self._grace_s = orders, grace_s
+        self.is_ending = threading.Event()
         nodes = read_state(cluster.directory)["nodes"]
         self.names = tuple(str(node["name"]) for node in nodes)
+        self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)
         self._limited: list[tuple[psutil.Process, int, tuple[int, int]]] = []
         self._excused: dict[str, int] = {}  # the process of a node that may end of what was done to it
@@ -77,7 +88,7 @@ class Site:
         while True:
             views = {view.name: view for view in self.views()}
             lacking = {name: what for name in self.names if (what := lacks(views.get(name)))}
-            if not lacking or time.monotonic() >= deadline:
+            if not lacking or self.is_ending.is_set() or time.monotonic() >= deadline:
                 return [f"{name} ({what})" for name, what in lacking.items()]
             time.sleep(LOOK_S)
 
@@ -103,7 +114,7 @@ class Site:
 
     def restart(self, name: str) -> None:
         try:
-            self._cluster.restart_node(name, timeout_s=RESTART_S)
+            self._cluster.restart_node(name, timeout_s=self._grace_s + END_S)
         except Unavailable:
             self._excused[name] = self._pid(name)  # this is told, and not that it ended of the signal
             self.signal([name], SIGABRT)  # then its log has what each of its threads is at

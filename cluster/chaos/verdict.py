@@ -36,6 +36,7 @@ class Verdict:
             "minutes": self.order.length_s / 60,
             "nodes": self.order.nodes,
             "faults": dict(Counter(fault.kind for fault in self.history.faults)),
+            "maintenance": dict(Counter(fault.maintenance for fault in self.history.faults if fault.maintenance)),
             "submits": dict(Counter(one.work.value for one in self.history.accepted)),
             "tasks": dict(Counter(state.value for state in self.history.states.values())),
             "lost_with_brokers": lost_with_brokers(self.history),
@@ -60,6 +61,7 @@ class Verdict:
             counts = values[name]
             parts = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
             lines.append(f"{name}: {sum(counts.values())} ({parts})")
+        lines += [f"during {count} of the faults {what}" for what, count in values["maintenance"].items()]
         if values["lost_with_brokers"]:
             lines.append(
                 f"{values['lost_with_brokers']} tasks were lost with the last moments of a broker, as `--acks 1` allows"

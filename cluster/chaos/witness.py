@@ -18,7 +18,6 @@ from pathlib import Path
 
 from quorate.cluster.chaos.bank import SCHEMES, connect, shown
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.executor import Executor, ExecutorError, Guarantee
 
 ANSWER_S = 30.0
 SQLITE = "sqlite://"
@@ -38,19 +37,6 @@ class Witness:
     def effects(self) -> Counter[int]:
         """How many each submit has had since. Raises `Unavailable`."""
         return _read(self._place) - self._before
-
-
-def guarantee_of(module: str, handler: str) -> Guarantee:
-    """What this handler promises, as a worker process says that has loaded it. Raises `SettingsError`."""
-    executor = Executor([module], workers=1)
-    try:
-        executor.start()
-        declared = executor.handlers.get(handler)
-    except ExecutorError as error:
-        raise SettingsError(str(error)) from None
-    finally:
-        executor.stop(0.0)
-    return declared.promises() if declared is not None else Guarantee.AT_LEAST_ONCE
 
 
 def _read(place: str) -> Counter[int]:

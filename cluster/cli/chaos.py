@@ -8,15 +8,18 @@ import shutil
 import signal
 import sqlite3
 import tempfile
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.cluster.cli.module_path import look_here_too
 from quorate.cluster.cli.outcome import ending, one_sentence
 from quorate.cluster.local.dev_broker import BrokerError
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError
+from quorate.executor import Guarantee
 
 if TYPE_CHECKING:
     from quorate.cluster.chaos.run import Order
@@ -39,13 +42,19 @@ def chaos(
     faults: Annotated[
         str, typer.Option(metavar="WORDS", help="Only faults with one of these words in their names: pause,disk.")
     ] = "",
-    acks: Annotated[Acks, typer.Option(help="When a submit counts as stored, as for `quorate node`.")] = Acks.ONE,
+    acks: Annotated[
+        Acks | None, typer.Option(help="When a submit counts as stored, as for `quorate node`. Default: 1.")
+    ] = None,
+    config: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="The TOML file of your nodes: these behave as it says.")
+    ] = None,
     handlers: Annotated[
-        str, typer.Option(metavar="MODULE", help="A module of yours, with the handler of --task.")
+        str,
+        typer.Option(
+            metavar="MODULE", help="A module of yours: its handler is submitted too, with a number as its argument."
+        ),
     ] = "",
-    task: Annotated[
-        str, typer.Option(metavar="NAME", help="Your handler: it is submitted too, with a number as its argument.")
-    ] = "",
+    task: Annotated[str, typer.Option(metavar="NAME", help="Which handler of that module, if it has several.")] = "",
     witness: Annotated[
         str,
         typer.Option(
@@ -92,7 +101,7 @@ def chaos(
         witness=witness,
         database=database,
         brokers=brokers,
-        acks=acks.value,
+        config=config,
         only=tuple(word.strip().lower() for word in faults.split(",") if word.strip()),
     )
     with one_sentence():
@@ -103,7 +112,8 @@ def chaos(
     with one_sentence():
         if log is not None:
             require_writable(log)
-        folder = _folder(order, keep)
+        order = _completed(order, acks)
+        folder = _folder(keep)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # of a cancelled CI job: the cluster must end too
     typer.echo(f"seed {order.seed}; everything is in {folder}", err=True)
     try:
@@ -125,14 +135,31 @@ def chaos(
     raise typer.Exit(0 if verdict.is_kept else EXIT_BROKEN)
 
 
-def _folder(order: Order, keep: Path | None) -> Path:
-    """Empty. Raises `SettingsError`."""
+def _completed(order: Order, acks: Acks | None) -> Order:
+    """With what the user's file of settings and module say. Raises `SettingsError`."""
+    from quorate.cluster.chaos.own_parts import own_handler, own_settings
+
     if order.brokers == 2:
         raise SettingsError("--brokers 2 would keep no record when one dies: give 1, or 3 and more")
-    if (order.task and not order.module) or (order.module and not order.task):
+    if order.task and not order.module:
         raise SettingsError("--handlers and --task go together: the module, and the name of a handler in it")
-    if order.witness and not order.task:
-        raise SettingsError("--witness tells of the effects of your own handler: name it by --handlers and --task")
+    if order.witness and not order.module:
+        raise SettingsError("--witness tells of the effects of your own handler: name its module by --handlers")
+    settings, left_out = own_settings(order.config) if order.config else (order.settings, [])
+    if left_out:
+        typer.echo(
+            f"not taken from {order.config}, as the run has a cluster of its own: {', '.join(left_out)}", err=True
+        )
+    order = replace(order, settings=replace(settings, acks=acks.value) if acks else settings)
+    if not order.module:
+        return order
+    look_here_too()
+    handler = own_handler(order.module, order.task)
+    return replace(order, task=handler.name, guarantee=handler.guarantee or Guarantee(settings.guarantee))
+
+
+def _folder(keep: Path | None) -> Path:
+    """Empty. Raises `SettingsError`."""
     if keep is None:
         return Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     folder = keep.resolve()
@@ -149,7 +176,13 @@ def _folder(order: Order, keep: Path | None) -> Path:
 def _print_plan(order: Order, as_json: bool) -> None:
     names = [f"node{place + 1}" for place in range(order.nodes)]
     planned = [
-        {"at_s": one.at_s, "kind": one.kind, "lasts_s": one.lasts_s, "nodes": [names[place] for place in one.places]}
+        {
+            "at_s": one.at_s,
+            "kind": one.kind,
+            "lasts_s": one.lasts_s,
+            "nodes": [names[place] for place in one.places],
+            "maintenance": one.maintenance,
+        }
         for one in order.plan()
     ]
     if as_json:
@@ -157,6 +190,6 @@ def _print_plan(order: Order, as_json: bool) -> None:
         return
     typer.echo(f"seed {order.seed}")
     for one in order.plan():
-        typer.echo(
-            f"{one.at_s:7.1f} s  {one.kind:<32} for {one.lasts_s:4.1f} s  {', '.join(names[p] for p in one.places)}"
-        )
+        hit = ", ".join(names[place] for place in one.places)
+        meanwhile = f"  while {one.maintenance}" if one.maintenance else ""
+        typer.echo(f"{one.at_s:7.1f} s  {one.kind:<38} for {one.lasts_s:4.1f} s  {hit}{meanwhile}")

@@ -15,7 +15,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
 
-SEED = 6464  # cuts the leader from its peers, and then kills a majority
+SEED = 35045  # cuts the leader from its peers while the members change, and then kills a majority
 OWN = '''
 from quorate import handler
 
@@ -32,7 +32,7 @@ def halve(number):
 
 
 def run_chaos(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
-    chaos = [sys.executable, "-m", "quorate.cluster.cli.main", "chaos", "--minutes", "0.18", "--seed", str(SEED)]
+    chaos = [str(Path(sys.executable).with_name("quorate")), "chaos", "--minutes", "0.18", "--seed", str(SEED)]
     command = [*chaos, "--json", *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=200, check=False)
 
@@ -40,16 +40,19 @@ def run_chaos(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
 def test_a_short_run_keeps_every_promise_and_leaves_its_story(kafka_parts: None, tmp_path: Path) -> None:
     # Given a handler of the user's, half of whose tasks end dead
     (tmp_path / "own_tasks.py").write_text(OWN)
+    (tmp_path / "node.toml").write_text('log = "json"\nsync = "interval"\n')
     story = tmp_path / "story"
 
     # When a plan with two faults is played
-    own = ["--handlers", "own_tasks", "--task", "halve", "--witness", "halved", "--keep", str(story)]
+    own = ["--handlers", "own_tasks", "--config", "node.toml", "--witness", "halved", "--keep", str(story)]
     ended = run_chaos(tmp_path, *own)
 
     # Then each promise was kept under all of them, and the dead are the user's
     assert ended.returncode == 0, ended.stdout + ended.stderr
     verdict = json.loads(ended.stdout)
     assert (verdict["kept"], verdict["broken"], sum(verdict["faults"].values())) == (True, {}, 2)
+    assert verdict["maintenance"] == {"a member is removed and added again": 1}
+    assert "as the run has a cluster of its own: log" in ended.stderr
     submits = [json.loads(line) for line in (story / "submits.jsonl").read_text().splitlines()]
     odd = sum(one["work"] == "yours" and one["number"] % 2 for one in submits)
     assert 0 < odd <= verdict["tasks"]["dead"] <= odd + verdict["submits"]["at-most-once"]
@@ -72,6 +75,6 @@ def test_the_accounts_may_stand_on_a_server(
 
 @pytest.mark.slow
 def test_one_of_three_brokers_fails_over(kafka_parts: None, tmp_path: Path) -> None:
-    ended = run_chaos(tmp_path, "--brokers", "3", "--seed", "2")
+    ended = run_chaos(tmp_path, "--brokers", "3", "--seed", "61")
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert "fail over a broker" in json.loads(ended.stdout)["faults"]

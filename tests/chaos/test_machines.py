@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import sys
@@ -116,4 +117,8 @@ def test_a_full_disk_has_room_for_what_was_removed(tmp_path: Path) -> None:
         began = time.monotonic()
         assert ask("flush") == "None"
         assert time.monotonic() - began >= 0.2
+        machines.set_disk("node1", write_errno=errno.EROFS)
+        assert ask("write 2 0") == "EROFS"
+        machines.set_disk("node1", flush_errno=errno.EIO)
+        assert (ask("write 2 0"), ask("flush")) == ("2", "EIO")
         program.stdin.close()

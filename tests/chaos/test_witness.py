@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.chaos.witness import Witness, guarantee_of
+from quorate.cluster.chaos.witness import Witness
 from quorate.cluster.values.errors import SettingsError
 
 pytestmark = pytest.mark.integration
@@ -80,10 +80,3 @@ def test_a_place_that_cannot_be_read_is_said_at_once(place: str, said: str) -> N
     with pytest.raises(SettingsError, match=said) as refused:
         Witness(place)
     assert "hush" not in str(refused.value)
-
-
-def test_the_guarantee_is_the_handlers_own() -> None:
-    assert guarantee_of("quorate.cluster.chaos.handlers", "chaos_at_most_once") == "at-most-once"
-    assert guarantee_of("quorate.cluster.chaos.handlers", "chaos_append") == "at-least-once"
-    with pytest.raises(SettingsError, match="'nowhere' cannot be loaded"):
-        guarantee_of("nowhere", "chaos_append")

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.chaos.kinds import KINDS
-from quorate.cluster.chaos.plan import Target, plan_faults
+from quorate.cluster.chaos.plan import Maintenance, Target, plan_faults
 from quorate.cluster.chaos.run import Order
 from quorate.cluster.cli.main import app
 
@@ -23,9 +23,9 @@ def test_the_same_seed_is_the_same_plan_and_another_is_another() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_faults_follow_one_another_within_the_length_and_a_long_plan_has_all_kinds(seed: int) -> None:
-    plan = plan_faults(KINDS, seed=seed, length_s=500, nodes=5)
+    plan = plan_faults(KINDS, seed=seed, length_s=900, nodes=5)
     assert all(before.at_s + before.lasts_s < after.at_s for before, after in itertools.pairwise(plan))
-    assert plan[-1].at_s + plan[-1].lasts_s <= 500
+    assert plan[-1].at_s + plan[-1].lasts_s <= 900
     assert {one.kind for one in plan} == {kind.name for kind in KINDS}
     hit = {Target.NODE: 1, Target.LEADER: 1, Target.MAJORITY: 3, Target.ALL_NODES: 5, Target.BROKER: 0, Target.RELAY: 0}
     sizes = {kind.name: hit[kind.target] for kind in KINDS}
@@ -35,6 +35,18 @@ def test_faults_follow_one_another_within_the_length_and_a_long_plan_has_all_kin
 @pytest.mark.parametrize("seed", range(20))
 def test_the_shortest_run_has_a_fault(seed: int) -> None:
     assert plan_faults(KINDS, seed=seed, length_s=6, nodes=1)
+
+
+def test_an_operator_works_during_all_faults_but_those_that_lose_a_ledger() -> None:
+    plan = plan_faults(KINDS, seed=7, length_s=86_400, nodes=3)
+    changed, rolled = ({one.kind for one in plan if one.maintenance is each} for each in Maintenance)
+    assert {kind.name for kind in KINDS} - changed == {"wipe the disk of a node", "rot the disk of a node"}
+    assert {"cut all nodes apart", "kill the broker"} <= rolled
+    assert not {"kill a node", "pause a node"} & rolled
+
+
+def test_the_only_member_is_not_removed() -> None:
+    assert Maintenance.MEMBERS not in {one.maintenance for one in plan_faults(KINDS, seed=7, length_s=3_600, nodes=1)}
 
 
 def test_the_command_prints_the_plan_and_runs_nothing() -> None:

@@ -1,0 +1,64 @@
+"""What an operator does while a fault strikes: a rolling restart, or a change of the members (shell).
+
+It begins with the fault, in a thread of its own, and has to be done when the fault has been over for a while. The next fault waits for it.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import assert_never
+
+from quorate.cluster.chaos.plan import Maintenance
+from quorate.cluster.chaos.site import Site
+from quorate.cluster.client.client import Client
+from quorate.cluster.values.errors import QuorateError, Unavailable
+
+STEP_S = 90.0  # the longest fault, the start of all nodes, and the 30 s in which a cluster is to be whole
+ATTEMPT_S = 5.0
+AGAIN_S = 0.2
+
+
+def maintain(maintenance: Maintenance, name: str, site: Site) -> None:
+    """`name`: the node with which it begins. Raises `Unavailable` when a step is not done in time."""
+    match maintenance:
+        case Maintenance.ROLL:
+            _roll(name, site)
+        case Maintenance.MEMBERS:
+            _leave_and_join(name, site)
+        case _:
+            assert_never(maintenance)
+
+
+def _roll(first: str, site: Site) -> None:
+    place = site.names.index(first)
+    for name in site.names[place:] + site.names[:place]:
+        if site.is_ending.is_set():
+            return
+        site.restart(name)
+        if missing := site.await_whole(time.monotonic() + STEP_S):
+            raise Unavailable(f"{', '.join(missing)} not ready {STEP_S:g} s after {name} was restarted")
+
+
+def _leave_and_join(name: str, site: Site) -> None:
+    """Between the two changes the node works on without a vote."""
+    peer, everybody = site.peers[name], set(site.peers.values())
+    with Client(site.addresses, timeout_s=ATTEMPT_S) as client:
+        _change(lambda: client.remove_member(peer), everybody - {peer}, f"the removal of {name}", site)
+        _change(lambda: client.add_member(peer), everybody, f"the return of {name}", site)
+
+
+def _change(ask: Callable[[], list[str]], expected: set[str], what: str, site: Site) -> None:
+    """Repeated until it is answered, which is said to be safe."""
+    deadline = time.monotonic() + STEP_S
+    while not site.is_ending.is_set():
+        try:
+            group = ask()
+        except QuorateError as error:
+            if time.monotonic() >= deadline:
+                raise Unavailable(f"{what} was not done within {STEP_S:g} s: {error}") from None
+            time.sleep(AGAIN_S)
+            continue
+        if set(group) != expected:
+            raise Unavailable(f"{what} left the group {', '.join(group)}, not {', '.join(sorted(expected))}")
+        return

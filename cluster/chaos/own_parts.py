@@ -1,0 +1,69 @@
+"""What the user brings to a run: a handler, and the settings of real nodes (shell).
+
+Of a node's file of settings only those are taken that say how it behaves. Addresses, directories and secrets are of another cluster,
+which a run must never reach.
+"""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
+
+from quorate.cluster.chaos.workload import HANDLERS
+from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.values.refusals import no_handler
+from quorate.cluster.values.settings import NodeSettings, read_settings
+from quorate.executor import Executor, ExecutorError, Handler
+
+TAKEN = {
+    "acks": str,
+    "grace_s": float,
+    "guarantee": str,
+    "history_mb": int,
+    "max_backlog_s": float,
+    "result_ttl_s": float,
+    "sync": str,
+    "workers": int,
+}
+# Only what is `TAKEN` counts here: each node gets its addresses and its directory from the run.
+DEFAULTS = NodeSettings(listen="localhost:1", kafka="localhost:1", data_dir=Path(), handlers=(HANDLERS,), workers=1)
+
+
+def own_settings(file: Path) -> tuple[NodeSettings, list[str]]:
+    """-> also the names of those that are left out. Raises `SettingsError`."""
+    known = [one for one in fields(NodeSettings) if "help" in one.metadata]
+    switches = {one.name for one in known if isinstance(one.default, bool)}
+    found = read_settings(file, {one.name for one in known}, switches)
+    taken: dict[str, Any] = {}
+    for name in found.keys() & TAKEN:
+        try:
+            taken[name] = TAKEN[name](found[name])
+        except ValueError:
+            number = "a whole number" if TAKEN[name] is int else "a number"
+            raise SettingsError(f"--config {file}: {name} is {found[name]!r}, and must be {number}") from None
+    return replace(DEFAULTS, **taken).checked(), sorted({name.partition(".")[0] for name in found.keys() - TAKEN})
+
+
+def environment_of(settings: NodeSettings) -> dict[str, str]:
+    return {f"QUORATE_{name.upper()}": str(getattr(settings, name)) for name in TAKEN}
+
+
+def own_handler(module: str, name: str) -> Handler:
+    """As a worker process has loaded it. Without a `name`: the only one of the module. Of several none is guessed, for it will be called
+    thousands of times. Raises `SettingsError`."""
+    executor = Executor([module], workers=1)
+    try:
+        executor.start()
+        declared = dict(executor.handlers)
+    except ExecutorError as error:
+        raise SettingsError(str(error)) from None
+    finally:
+        executor.stop(0.0)
+    if not declared:
+        raise SettingsError(f"--handlers {module} declares no handler: mark a function with @handler")
+    if not name and len(declared) > 1:
+        raise SettingsError(f"--handlers {module} has several: choose by --task one of {', '.join(sorted(declared))}")
+    if name and name not in declared:
+        raise SettingsError(no_handler(name, declared))
+    return declared[name or next(iter(declared))]

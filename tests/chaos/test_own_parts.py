@@ -1,0 +1,60 @@
+"""What a user brings to `quorate chaos`: a module with a handler, and the file of settings of real nodes."""
+
+import pytest
+
+from quorate.cluster.chaos.own_parts import environment_of, own_handler, own_settings
+from quorate.cluster.chaos.workload import HANDLERS
+from quorate.cluster.values.errors import SettingsError
+
+pytestmark = pytest.mark.integration
+
+
+def test_the_guarantee_is_the_handlers_own():
+    assert own_handler(HANDLERS, "chaos_at_most_once").guarantee == "at-most-once"
+    assert own_handler(HANDLERS, "chaos_append").guarantee == "at-least-once"
+
+
+def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
+    (tmp_path / "paying.py").write_text(
+        "from quorate import checks, handler\n"
+        "@handler(guarantee='exactly-once', check=checks.callback(lambda number: False, settle_s=1))\n"
+        "def pay(number): pass\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    assert own_handler("paying", "").name == "pay"
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "said"),
+    [
+        ("nowhere", "chaos_append", "'nowhere' cannot be loaded"),
+        (HANDLERS, "", "choose by --task one of chaos_append, "),
+        (HANDLERS, "chaos_apend", "chaos_append"),
+        ("json", "", "no handler"),
+    ],
+)
+def test_a_handler_is_never_guessed(module, name, said):
+    with pytest.raises(SettingsError, match=said):
+        own_handler(module, name)
+
+
+def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_path):
+    file = tmp_path / "node.toml"
+    file.write_text(
+        'peers = ["real:7000"]\ndata-dir = "/real"\ninsecure = true\nsync = "interval"\nworkers = 3\n'
+        '[kafka]\n"sasl.password" = "real"\n'
+    )
+    settings, left_out = own_settings(file)
+    assert left_out == ["data_dir", "insecure", "kafka", "peers"]
+    assert environment_of(settings).items() >= {("QUORATE_SYNC", "interval"), ("QUORATE_WORKERS", "3")}
+    assert "real" not in f"{settings} {settings.kafka_properties}"
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [("workers = 1.5", "a whole number"), ('sync = "never"', "always, interval"), ("snyc = 1", "unknown setting")],
+)
+def test_a_wrong_setting_is_named_before_anything_starts(tmp_path, line, said):
+    (tmp_path / "node.toml").write_text(line)
+    with pytest.raises(SettingsError, match=said):
+        own_settings(tmp_path / "node.toml")
