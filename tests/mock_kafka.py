@@ -8,7 +8,7 @@ from types import TracebackType
 
 import confluent_kafka
 
-PRODUCE, FETCH, OFFSET_COMMIT = 0, 1, 8  # requests, by their numbers in Kafka's protocol
+PRODUCE, FETCH, OFFSET_COMMIT, JOIN_GROUP = 0, 1, 8, 11  # requests, by their numbers in Kafka's protocol
 
 
 def _library() -> ctypes.CDLL:

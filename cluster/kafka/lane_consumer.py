@@ -293,6 +293,7 @@ class LaneConsumer:
 
     def _assigned(self, _consumer: Consumer, parts: list[TopicPartition]) -> None:
         self._has_joined = True
+        self._errors.joined()
         for part in parts:
             self._assign(part.partition)
         self._places.assigned(parts)

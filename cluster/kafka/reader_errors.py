@@ -20,6 +20,7 @@ PASSING = {
     KafkaError._TRANSPORT,
     KafkaError._RESOLVE,
     KafkaError._TIMED_OUT,
+    KafkaError.REBALANCE_IN_PROGRESS,
 }
 DO = {
     KafkaError.TOPIC_AUTHORIZATION_FAILED: "let this node's user read the topic",
@@ -41,6 +42,10 @@ class ReaderErrors:
         """Why nothing is read now, with what to do; "" if something is, or may be. Any thread."""
         heard_at, sentence = self._heard
         return sentence if time.monotonic() < heard_at + FORGOTTEN_S else ""
+
+    def joined(self) -> None:
+        """The group has admitted this reader, and on an empty topic no record would show it. What still holds is heard again."""
+        self._heard = (0.0, "")
 
     def records(self, messages: Iterable[Message]) -> list[Message]:
         """Those that are records; the others are errors."""

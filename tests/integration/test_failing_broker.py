@@ -15,11 +15,12 @@ from quorate.cluster.kafka.producer import Answer, TaskProducer, group_consumer
 from quorate.cluster.kafka.reader_errors import ReaderErrors
 from quorate.cluster.kafka.span_reader import read_record_keys
 from quorate.cluster.values.records import RawRecords, RecordPlace
-from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
+from tests.mock_kafka import FETCH, JOIN_GROUP, OFFSET_COMMIT, PRODUCE, MockKafka
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 NOT_LEADER, COORDINATOR_LOADS, TOPIC_FORBIDDEN, OUT_OF_ORDER = 6, 14, 29, 45
+REBALANCING, GROUP_FORBIDDEN = 27, 30
 WITHIN_S = 30.0
 
 
@@ -80,13 +81,7 @@ class Basin:
     def revoked(self, place: RecordPlace) -> None: ...
 
 
-def test_a_commit_that_fails_later_is_repeated_until_kafka_has_it(broker: MockKafka) -> None:
-    # Given ten records that were read
-    broker.make_topic("q.t")
-    producer = TaskProducer(broker.address, acks="1", name="test")
-    assert set(producer.produce_many([("q.t", b"12345678", b"x")] * 10, timeout_s=WITHIN_S)) == {None}
-    producer.stop()
-    basin, failures = Basin(), queue.SimpleQueue[BaseException]()
+def started_reader(broker, basin, failures):
     consumer = LaneConsumer(
         group_consumer(broker.address, group="q.t", name="n1"),
         "cpu-short",
@@ -98,6 +93,17 @@ def test_a_commit_that_fails_later_is_repeated_until_kafka_has_it(broker: MockKa
         failed=failures.put,
     )
     consumer.start()
+    return consumer
+
+
+def test_a_commit_that_fails_later_is_repeated_until_kafka_has_it(broker: MockKafka) -> None:
+    # Given ten records that were read
+    broker.make_topic("q.t")
+    producer = TaskProducer(broker.address, acks="1", name="test")
+    assert set(producer.produce_many([("q.t", b"12345678", b"x")] * 10, timeout_s=WITHIN_S)) == {None}
+    producer.stop()
+    basin, failures = Basin(), queue.SimpleQueue[BaseException]()
+    consumer = started_reader(broker, basin, failures)
     read: list[RawRecords] = []
     while sum(len(records.offsets) for records in read) < 10:
         read.append(basin.records.get(timeout=WITHIN_S))
@@ -131,3 +137,19 @@ def test_a_reader_that_may_not_read_says_so_with_what_to_do(
     consumer.close()
     assert "let this node's user read the topic" in caplog.messages[0]
     assert "let this node's user read the topic" in errors.trouble
+
+
+@pytest.mark.parametrize(("refusal", "is_said"), [(REBALANCING, False), (GROUP_FORBIDDEN, True)])
+def test_a_reader_that_joins_after_a_refusal_is_well_though_its_topic_is_empty(broker, caplog, refusal, is_said):
+    broker.make_topic("q.t")
+    broker.fail_next(JOIN_GROUP, refusal)
+    consumer = started_reader(broker, Basin(), queue.SimpleQueue())
+    try:
+        deadline = time.monotonic() + WITHIN_S
+        while not consumer.partitions:
+            assert time.monotonic() < deadline, "it did not join"
+            time.sleep(0.05)
+        assert consumer.trouble == ""
+        assert ("nothing_is_read" in caplog.text) == is_said
+    finally:
+        consumer.stop()
