@@ -90,6 +90,7 @@ class History:
     words. `started_s`: when the faults could begin. `witnessed`: the effects of each submit of the user's handler, by the witness that
     he named; None: there is none. `own_guarantee`: what that handler promises. `fired`: how often the schedule had, by the cluster's
     word; None: it had none. `cancelled`: keys of which the cluster said that they are. `committed`, `rolled_back`: numbers of orders.
+    `in_outbox`: from when until when the task of an order stood there, of those that were relayed.
     `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind."""
 
     accepted: Sequence[Accepted]
@@ -111,5 +112,6 @@ class History:
     cancelled: Set[int] = frozenset()
     committed: Set[int] = frozenset()
     rolled_back: Set[int] = frozenset()
+    in_outbox: Mapping[int, tuple[float, float]] = field(default_factory=dict)
     limit: int = 0
     leaks: Sequence[str] = ()

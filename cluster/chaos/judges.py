@@ -190,8 +190,9 @@ def find_wrong_firings(history: History) -> list[Breach]:
 
 def find_wrong_orders(history: History) -> list[Breach]:
     """A task in a transaction runs when that was committed, and only then."""
-    ran = {effect.number for effect in history.effects if effect.work is Work.ORDERED}
-    lost = [Breach(what=f"order {number} was committed, and its task never ran") for number in history.committed - ran]
+    ran = _orders_run(history)
+    owed = history.committed - ran - _orders_at_risk(history)
+    lost = [Breach(what=f"order {number} was committed, and its task never ran") for number in owed]
     early = [
         Breach(what=f"the task of order {number} ran, which was rolled back") for number in ran & history.rolled_back
     ]
@@ -290,7 +291,22 @@ def first_runs(history: History) -> dict[int, float]:
 def lost_with_brokers(history: History) -> int:
     """How many of those that may be lost have had no effect. Only of tasks that must have one, and leave a mark."""
     sure = [one for one in history.accepted if one.work not in (Work.AT_MOST_ONCE, Work.CANCELLED, Work.YOURS)]
-    return len(may_be_lost(sure, history.faults) - _seen(history))
+    orders = _orders_at_risk(history) - _orders_run(history)
+    return len(may_be_lost(sure, history.faults) - _seen(history)) + len(orders)
+
+
+def _orders_run(history: History) -> set[int]:
+    return {effect.number for effect in history.effects if effect.work is Work.ORDERED}
+
+
+def _orders_at_risk(history: History) -> set[int]:
+    """As `may_be_lost`: the submit of a relay is one like any other, at some moment while its row stood in the outbox."""
+    died = [fault.began_s for fault in history.faults if fault.may_lose]
+    return {
+        number
+        for number, (written_s, relayed_s) in history.in_outbox.items()
+        if any(written_s <= at_s + DYING_S and relayed_s >= at_s - COPIED_S for at_s in died)
+    }
 
 
 def _seen(history: History) -> set[int]:

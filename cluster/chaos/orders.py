@@ -23,6 +23,13 @@ EVERY_S = 0.2
 ROLLED_BACK = 4  # one in so many
 LOOK_S = 0.5
 END_S = 10.0
+TABLE = "outbox"
+# The database is the witness of when the relay had an answer for the task of an order: it deletes the row then.
+NOTE_RELAYED = f"""
+CREATE TRIGGER relayed AFTER DELETE ON {TABLE} BEGIN
+    UPDATE orders SET relayed_s = (julianday('now') - julianday('1970-01-01')) * 86400 WHERE task = OLD.id;
+END"""
+INSERT_ORDER = f"INSERT INTO orders SELECT id, ?, ?, NULL FROM {TABLE} WHERE rowid = last_insert_rowid()"
 
 
 class Orders:
@@ -36,22 +43,25 @@ class Orders:
         self._addresses, self._effects, self._log = addresses, effects, folder / "relay.log"
         self._connect: Callable[[], sqlite3.Connection] = connector(self._url)
         self._client = Client(addresses)
-        self._outbox = Outbox(self._client)
+        self._outbox = Outbox(self._client, table=TABLE)
         self._relay: subprocess.Popen[bytes] | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="chaos-orders", daemon=True)
 
     def start(self) -> None:
         with closing(sqlite3.connect(self._file)) as connection:
-            connection.execute("CREATE TABLE orders (number BIGINT)")
+            connection.execute(
+                "CREATE TABLE orders (task TEXT PRIMARY KEY, number BIGINT, written_s REAL, relayed_s REAL)"
+            )
             self._outbox.create_table(connection)
+            connection.execute(NOTE_RELAYED)
             connection.commit()
         self.start_relay()
         self._thread.start()
 
     def start_relay(self) -> None:
         command = [sys.executable, "-m", "quorate.cluster.cli.main", "outbox", "run"]
-        command += ["--database", self._url, "--api", self._addresses]
+        command += ["--database", self._url, "--table", TABLE, "--api", self._addresses]
         with self._log.open("ab") as log:
             self._relay = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
@@ -69,6 +79,12 @@ class Orders:
                 return
             time.sleep(LOOK_S)
 
+    def in_outbox(self) -> dict[int, tuple[float, float]]:
+        """Of each order whose task was relayed: from when until when that stood in the outbox."""
+        with closing(self._connect()) as connection:
+            rows = connection.execute("SELECT number, written_s, relayed_s FROM orders WHERE relayed_s IS NOT NULL")
+            return {number: (written_s, relayed_s) for number, written_s, relayed_s in rows}
+
     def close(self) -> None:
         self._stopping.set()
         self._thread.join(END_S)
@@ -80,8 +96,9 @@ class Orders:
         with closing(self._connect()) as connection:
             while not self._stopping.wait(EVERY_S):
                 number += 1
-                connection.execute(f"INSERT INTO orders VALUES ({number})")
+                connection.execute("BEGIN IMMEDIATE")
                 self._outbox.submit(connection, "chaos_append", str(self._effects), Work.ORDERED.value, number, 0.0)
+                connection.execute(INSERT_ORDER, (number, time.time()))
                 if number % ROLLED_BACK:
                     connection.commit()
                     self.committed.add(number)

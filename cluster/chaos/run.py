@@ -279,6 +279,7 @@ def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects:
         cancelled=submitter.cancelled,
         committed=site.orders.committed,
         rolled_back=site.orders.rolled_back,
+        in_outbox=site.orders.in_outbox(),
         limit=LIMIT,
         leaks=grown(site.processes()),
     )

@@ -217,6 +217,23 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
         assert len(judge(replace(broken, faults=[other]))["nothing that was accepted is lost"]) == 5
 
 
+@pytest.mark.parametrize(
+    ("in_outbox", "may_lose", "is_excused"),
+    [
+        ({4: (10.4, 10.6)}, True, True),  # as in seed 725958 over three brokers
+        ({4: (10.4, 10.6)}, False, False),
+        ({4: (5.0, 9.0)}, True, False),
+        ({4: (13.0, 13.1)}, True, False),
+        ({}, True, False),
+    ],
+)
+def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(in_outbox, may_lose, is_excused):
+    died = Struck(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
+    history = replace(GOOD, committed={1, 3, 4}, in_outbox=in_outbox, faults=[died])
+    assert any(judge(history).values()) != is_excused
+    assert lost_with_brokers(history) == is_excused
+
+
 def test_a_task_of_yours_is_lost_when_the_cluster_knows_nothing_of_it() -> None:
     states = {key: state for key, state in GOOD.states.items() if key != 7}
     assert judge(replace(GOOD, states=states))["nothing that was accepted is lost"]
