@@ -86,8 +86,8 @@ class Site:
     def await_whole(self, deadline: float) -> list[str]:
         """-> the nodes that are not ready by then, each with what it lacks; `deadline` is monotonic."""
         while True:
-            views = {view.name: view for view in self.views()}
-            lacking = {name: what for name in self.names if (what := lacks(views.get(name)))}
+            said = {view.name: view.why_not_ready for view in self.views()}
+            lacking = {name: what for name in self.names if (what := said.get(name, "no answer"))}
             if not lacking or self.is_ending.is_set() or time.monotonic() >= deadline:
                 return [f"{name} ({what})" for name, what in lacking.items()]
             time.sleep(LOOK_S)
@@ -244,16 +244,3 @@ class Site:
             return psutil.Process(node["pid"]) if is_running(node) else None
         except psutil.NoSuchProcess:
             return None
-
-
-def lacks(view: NodeView | None) -> str:
-    """What keeps a node from being ready, as far as others see it; "" if it is."""
-    if view is None:
-        return "no answer"
-    if view.ready:
-        return ""
-    if view.leader is None:
-        return "no leader"
-    if view.session is None:
-        return "no session"
-    return "it starts, or joins the readers of Kafka"

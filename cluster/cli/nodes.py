@@ -50,6 +50,8 @@ def nodes(
         table.add_row(*_row(view))
     print_table(table)
     for view in views:
+        if view.why_not_ready:
+            typer.echo(f"{view.name} is not ready: {view.why_not_ready}")
         if view.certificate_ends is not None:
             typer.echo(_certificate(view.name, datetime.fromisoformat(view.certificate_ends), datetime.now(UTC)))
     waiting = {name: max(view.counters.get(name, 0) for view in views) for name in ("in_doubt", "dead_open")}

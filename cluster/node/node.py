@@ -111,7 +111,7 @@ class Node(NodeAnswers):
             inbox=inbox,
             reports=reports,
             is_stopping=self._is_stopping,
-            is_ready=lambda: not self.why_not_ready(),
+            why_not_ready=self.why_not_ready,
             failed=self.fail,
         )
 

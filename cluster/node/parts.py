@@ -92,7 +92,7 @@ class Core:
     inbox: FlowInbox
     reports: TaskReports
     is_stopping: threading.Event
-    is_ready: Callable[[], bool]
+    why_not_ready: Callable[[], str]
     failed: Callable[[BaseException], None]
 
 
@@ -271,7 +271,7 @@ class Parts:
                 submits,
                 limits.state,
                 core.labels.table,
-                is_ready=core.is_ready,
+                why_not_ready=core.why_not_ready,
                 counted=(self._flow, submits, dead, doubts, self._scheduler, self._parked, missing, self._history),
                 consumers=self._consumers,
                 stored=lambda: self._backlog.own,

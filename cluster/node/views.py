@@ -56,7 +56,7 @@ class Counted(Protocol):
 
 
 class NodeViews:
-    """`is_ready`: the node takes and runs tasks. `stored()`: by lane, what is not completed in the partitions that it reads."""
+    """`why_not_ready()`: "" if the node takes tasks. `stored()`: by lane, what is not completed in the partitions that it reads."""
 
     def __init__(
         self,
@@ -67,14 +67,14 @@ class NodeViews:
         limits: Callable[[], LimitsState],
         labels: LabelsTable,
         *,
-        is_ready: Callable[[], bool],
+        why_not_ready: Callable[[], str],
         counted: Sequence[Counted],
         consumers: Sequence[LaneConsumer],
         stored: Callable[[], Mapping[str, int]],
         drain: Drain,
     ) -> None:
         self._settings, self._keys, self._executor = settings, keys, executor
-        self._submits, self._is_ready = submits, is_ready
+        self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
         self._consumers, self._stored, self._drain = consumers, stored, drain
 
@@ -83,13 +83,16 @@ class NodeViews:
         executor = self._executor.statistics()
         told = {peer: decode_news(status) for peer, (_, status) in self._keys.peer_status().items()}
         settings, ends = self._settings, self._keys.certificate_ends
+        of_ledger = "it knows no leader" if ledger.leader is None else "it has no session with the ledger"
+        why_not_ready = self._why_not_ready() or ("" if ledger.ready else of_ledger)
         return NodeView(
             name=settings.name,
             peer=settings.listen,
             api=settings.api,
             pid=os.getpid(),
             version=metadata.version("quorate"),
-            ready=ledger.ready and self._is_ready(),
+            ready=not why_not_ready,
+            why_not_ready=why_not_ready,
             leader=ledger.leader,
             is_leader=ledger.is_leader,
             term=ledger.term,

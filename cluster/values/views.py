@@ -72,6 +72,7 @@ class NodeView:
     counters: dict[str, int] = field(default_factory=dict)
     certificate_ends: str | None = None  # ISO 8601; without TLS between nodes there is none
     drain: str = ""  # as in `DrainState`
+    why_not_ready: str = ""  # a node of 0.1 does not say
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

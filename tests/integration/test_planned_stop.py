@@ -100,3 +100,16 @@ def test_a_stop_is_told_by_the_probes_and_what_outlives_the_grace_by_the_log(
         assert "abandoned: attempt 1: its node was stopped, and the grace was over" in log.read_text()
     finally:
         cluster.down()
+
+
+def test_a_node_whose_peer_was_stopped_tells_why_it_is_not_ready(kafka, topic_prefix, tmp_path):
+    cluster = LocalCluster(tmp_path / "cluster", 2, kafka=kafka, prefix=topic_prefix)
+    staying, leaving = cluster.up()["nodes"]
+    try:
+        psutil.Process(leaving["pid"]).send_signal(signal.SIGTERM)
+        with Client(staying["api"], timeout_s=WITHIN_S) as client:
+            said = [(False, "it knows no leader")]
+            until(lambda: [(view.ready, view.why_not_ready) for view in client.nodes()] == said, "it says so")
+    finally:
+        cluster.kill(staying["name"])
+        cluster.down()

@@ -52,9 +52,8 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
         )
     for node in nodes:
         if not node.ready:
-            yield Finding(
-                is_wrong=True, about=node.name, sentence="it takes no work: its log, and /readyz of --probes, say why"
-            )
+            why = node.why_not_ready or "its log, and /readyz of --probes, say why"
+            yield Finding(is_wrong=True, about=node.name, sentence=f"it takes no work: {why}")
         for one in node.peers:
             if one.peer in answered and not one.connected:
                 yield Finding(

@@ -98,6 +98,11 @@ def test_each_trouble_is_told_with_what_to_do(changed: dict[str, object], is_wro
     [
         ([LEADER], "n2", "does not answer: .* `quorate member remove n2:1`"),
         ([LEADER, node("n2", ready=False)], "n2", "takes no work"),
+        (
+            [LEADER, replace(node("n2", ready=False), why_not_ready="it is stopping")],
+            "n2",
+            "takes no work: it is stopping",
+        ),
         ([node("n1")], "cluster", "no node leads"),
         ([LEADER, node("n2", peer("n1", connected=False))], "n2", "no link to n1 at n1:1"),
     ],
