@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -225,6 +225,8 @@ def _play_maintained(planned: Planned, kind: Fault, names: tuple[str, ...], site
         try:
             with suppress(NothingToStrike):
                 struck = _play(planned, kind, names, site)
+            while not wait([maintained], LOOK_S).done:
+                site.start_excused()
             maintained.result()
         except Unavailable as error:
             struck = replace(struck, trouble="; ".join(filter(None, (struck.trouble, str(error)))))

@@ -90,6 +90,7 @@ class Site:
             lacking = {name: what for name in self.names if (what := said.get(name, "no answer"))}
             if not lacking or self.is_ending.is_set() or time.monotonic() >= deadline:
                 return [f"{name} ({what})" for name, what in lacking.items()]
+            self.start_excused()
             time.sleep(LOOK_S)
 
     def signal(self, names: Sequence[str], number: Signals) -> None:
@@ -144,6 +145,10 @@ class Site:
         pid = self._pid(name)
         return pid > 0 and self._excused.get(name) == pid
 
+    def start_excused(self, but: Sequence[str] = ()) -> None:
+        """Those that have ended of an earlier fault, as their supervisor would: whoever waits for the cluster may need them."""
+        self.start([name for name in self.ended() if name not in but and self.is_excused(name)])
+
     def _pid(self, name: str) -> int:
         """0: it was killed, and not started since."""
         return int(named(read_state(self._cluster.directory), name)["pid"] or 0)
@@ -175,6 +180,7 @@ class Site:
         while running := [name for name in names if self._process(name) is not None]:
             if time.monotonic() >= deadline:
                 raise Unavailable(f"{', '.join(running)} did not end within {LEDGER_S:g} s")
+            self.start_excused(but=names)
             time.sleep(LOOK_S)
 
     def remove_ledger(self, name: str) -> None:
@@ -206,6 +212,7 @@ class Site:
                 break
             if time.monotonic() >= deadline:
                 raise Unavailable(f"{name} neither started nor ended within {LEDGER_S:g} s")
+            self.start_excused()
             time.sleep(LOOK_S)
         self.await_ledgers([name])
 
@@ -215,6 +222,7 @@ class Site:
         while not {view.name for view in self.views() if view.session is not None}.issuperset(names):
             if time.monotonic() >= deadline:
                 raise Unavailable(f"{', '.join(names)} did not get the ledger from the others within {LEDGER_S:g} s")
+            self.start_excused()
             time.sleep(LOOK_S)
 
     def worker(self, name: str) -> psutil.Process | None:
