@@ -178,19 +178,25 @@ class KeyService(KeyCalls, KeyReads):
         return self._started().hand_over(successor, timeout_s)
 
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
-        """A barrier comes first: a replica that lags may find nothing to change, and would call that a success."""
         deadline = time.monotonic() + timeout_s
-        with _before_any_change():
-            self.barrier(timeout_s=timeout_s)
+        if self._seems_done(edit):
+            with _before_any_change():
+                self.barrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return result(self._start_change(edit, left_s), left_s)
 
     async def _achange(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
         deadline = time.monotonic() + timeout_s
-        with _before_any_change():
-            await self.abarrier(timeout_s=timeout_s)
+        if self._seems_done(edit):
+            with _before_any_change():
+                await self.abarrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return await aresult(self._start_change(edit, left_s), left_s)
+
+    def _seems_done(self, edit: GroupEdit) -> bool:
+        """So says the local replica, which may lag: only after a barrier is that a success. A real change is judged by the leader."""
+        group = set(self.members())
+        return edit(group) == group
 
     def _start_change(self, edit: GroupEdit, timeout_s: float) -> Future[tuple[str, ...]]:
         before = self.members()
@@ -219,7 +225,7 @@ def _before_any_change() -> Iterator[None]:
     try:
         yield
     except OutcomeUnknown as error:
-        raise NoQuorum("no majority answered in time, and the group was not changed: ask again") from error
+        raise NoQuorum("no majority said in time who belongs to the group: ask again") from error
 
 
 def _check_loopback(address: str) -> None:
