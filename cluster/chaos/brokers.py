@@ -17,7 +17,12 @@ import psutil
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.process_ends import send
 
-OF_SEVERAL = {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
+OF_SEVERAL = {
+    "offsets.topic.replication.factor": "3",
+    "transaction.state.log.replication.factor": "3",
+    # Else Kafka moves leaders back every five minutes. That loses the tail of acks=1 too, at moments which no judge knows.
+    "auto.leader.rebalance.enable": "false",
+}
 TAIL_S = 0.5  # below what makes the controller take a broker for dead
 
 
