@@ -7,6 +7,8 @@ import logging
 import os
 import signal
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -39,6 +41,7 @@ class _StoppedEarly(BaseException):
 
 
 LOOK_S = 0.2  # how soon a failed node is noticed; a signal is noticed at once
+STOPS_S = 60.0  # beyond the grace: four times what orchestrators are to allow
 LEAVES_S = 5.0  # for what Python does at its end, once all is closed
 # By default every 700 objects: an eighth of what a task costs, and nothing of a task is a cycle
 GC_THRESHOLD = (50_000, 20, 50)
@@ -171,14 +174,29 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         logging.getLogger(__name__).debug("node_did_not_start", exc_info=True)
         raise ending(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
     finally:
-        server.stop(1.0)
-        running.stop(settings.grace_s)
-        if web is not None:
-            web.stop()
-        _leave_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
+        with _surely_ended(within_s=settings.grace_s + STOPS_S):
+            server.stop(1.0)
+            running.stop(settings.grace_s)
+            if web is not None:
+                web.stop()
+            _leave_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
     if running.failed.is_set():
         why = str(running.failure) or type(running.failure).__name__  # a MemoryError says nothing
         raise ending(f"node {settings.name} failed: {why}", EXIT_FAILED)
+
+
+@contextmanager
+def _surely_ended(*, within_s: float) -> Iterator[None]:
+    """Around a stop, which needs memory and threads. Without them it fails or hangs, and no supervisor replaces a process that stays. The
+    kernel's timer needs neither."""
+    signal.setitimer(signal.ITIMER_REAL, within_s)
+    try:
+        yield
+    except Exception:
+        try:
+            logging.getLogger(__name__).exception("node_cannot_stop_in_order: it ends at once, as if it was killed")
+        finally:
+            os._exit(EXIT_FAILED)
 
 
 def _leave_soon(code: int) -> None:
