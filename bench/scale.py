@@ -1,6 +1,6 @@
 """Does a task cost more in a larger cluster, beside many that wait, after many, or with much in it?
 
-`python -m bench.scale [--json] [--quick]`
+`python -m bench.scale [--json] [--quick] [--threads]`
 
 Real nodes on this machine, with one worker each, and their broker; three of them vote. Ratios near 1 say that the cost stays flat.
 """
@@ -18,7 +18,7 @@ import psutil
 
 from bench.backlog import HANDLER, disk_and_broker
 from bench.big_ledger import big_ledger, put_on_disk
-from bench.cost import THREADS, Spent, cost_of_task
+from bench.cost import THREADS, Spent, cost_of_task, show_threads
 from bench.drain import HANDLERS, with_children
 from bench.measurement import bench_options, figure, tell
 from bench.open_loop import open_loop
@@ -26,6 +26,7 @@ from bench.running_cluster import Running, running_cluster
 
 RATE = 200
 WARM_S = 3.0
+TURNS, TURN_S = 5, 2.0
 AT_ONCE = 10_000
 HOUR_S = 3_600.0
 VOTERS = 3
@@ -63,7 +64,7 @@ def leader_of(running: Running) -> int:
     return next(view.pid for view in running.client.nodes() if view.is_leader)
 
 
-def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[float]]) -> None:
+def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[float]], *, shows_threads: bool) -> None:
     costs: dict[int, float] = {}
     for nodes in size.nodes:
         where = directory / str(nodes)
@@ -76,6 +77,9 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
             values[f"idle_cores_of_leader_{nodes}_nodes"].append(at_rest[leader])
             cost = cost_of_task(running, RATE, size.seconds)
             costs[nodes] = cost.cpu_us
+            if shows_threads:
+                print(f"{nodes} nodes: {cost.cpu_us:.0f} us")
+                show_threads(running, cost)
             of_leader_us = sum(of_thread_us for (pid, _), of_thread_us in cost.by_thread_us.items() if pid == leader)
             values[f"cpu_us_of_leader_{nodes}_nodes"].append(of_leader_us)
             if nodes == size.nodes[0]:
@@ -87,18 +91,12 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
     values[f"cpu_ratio_{many}_to_{few}_nodes"].append(costs[many] / costs[few])
 
 
-def measure_alone(directory: Path, kafka: str, size: Size, values: dict[str, list[float]]) -> None:
-    """One node with a new ledger, whose tasks carry little and much; then one whose ledger knows many keys."""
+def measure_alone(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
+    """A node with a new ledger, whose tasks carry little and much, beside one whose ledger knows many keys. They take short turns, as the
+    speed of a shared machine changes by more within a minute than what is looked for."""
 
-    def cost_us(running: Running, arguments: Sequence[object] = ()) -> float:
-        open_loop(lambda _due: running.client.submit(HANDLER), per_s=RATE, seconds=WARM_S, threads=THREADS)
-        handler = TAKES_TEXT if arguments else HANDLER
-        return cost_of_task(running, RATE, size.seconds, handler=handler, arguments=arguments).cpu_us
-
-    with running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as running:
-        plain_us = cost_us(running)
-        little_us = cost_us(running, ("x",))
-        values["cpu_ratio_with_10_kb"].append(cost_us(running, ("x" * 10_000,)) / little_us)
+    def cost_us(running: Running, text: str) -> float:
+        return cost_of_task(running, RATE, TURN_S, handler=TAKES_TEXT, arguments=(text,)).cpu_us
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
         (node,) = nodes
@@ -106,19 +104,29 @@ def measure_alone(directory: Path, kafka: str, size: Size, values: dict[str, lis
         sections = big_ledger(dense=EXECUTED_KEYS)
         put_on_disk(sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=OF_NODES)
 
-    with running_cluster(directory / "old", HANDLERS, kafka, nodes=1, workers=1, prepare=prepare) as running:
-        values["cpu_ratio_after_1e8_keys"].append(cost_us(running) / plain_us)
+    with (
+        running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as new,
+        running_cluster(directory / "old", HANDLERS, kafka, nodes=1, workers=1, prepare=prepare) as old,
+    ):
+        for client in (new.client, old.client):
+            open_loop(lambda _due, to=client: to.submit(TAKES_TEXT, "x"), per_s=RATE, seconds=WARM_S, threads=THREADS)
+        for _ in range(TURNS):
+            old_us, plain_us, large_us = cost_us(old, "x"), cost_us(new, "x"), cost_us(new, "x" * 10_000)
+            values["cpu_ratio_after_1e8_keys"].append(old_us / plain_us)
+            values["cpu_ratio_with_10_kb"].append(large_us / plain_us)
 
 
 def main() -> None:
-    options = bench_options(__doc__).parse_args()
+    parser = bench_options(__doc__)
+    parser.add_argument("--threads", action="store_true", help="shows whose time a task takes in each size of cluster")
+    options = parser.parse_args()
     size = QUICK if options.quick else FULL
     few, *_, many = size.nodes
     values: defaultdict[str, list[float]] = defaultdict(list)
     with disk_and_broker(options.directory) as (directory, kafka, why):
         for number in range(0 if why else size.rounds):
-            measure(directory / f"scale-{number}", kafka, size, values)
-            measure_alone(directory / f"alone-{number}", kafka, size, values)
+            measure(directory / f"scale-{number}", kafka, size, values, shows_threads=options.threads)
+            measure_alone(directory / f"alone-{number}", kafka, values)
     targets: dict[str, tuple[str, float | None]] = {
         f"idle_cores_{few}_nodes": ("cores", 0.06),
         f"idle_cores_{many}_nodes": ("cores", 0.15),
