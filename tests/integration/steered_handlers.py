@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.executor import Context, handler
@@ -55,8 +57,8 @@ def takes_long(s: float) -> None:
     time.sleep(s)
 
 
-@handler
-def together(folder: str) -> None:
+@contextmanager
+def counted(folder: str) -> Iterator[None]:
     """Leaves behind how many run at this moment, with this one. Who was killed counts for nothing."""
     own = Path(folder) / f"running-{os.getpid()}"
     own.touch()
@@ -64,8 +66,23 @@ def together(folder: str) -> None:
     alive = sum(Path("/proc", pid).exists() for pid in pids)
     with (Path(folder) / "counts").open("a") as counts:
         counts.write(f"{alive}\n")
-    time.sleep(0.03)
+    yield
     own.unlink()
+
+
+@handler
+def together(folder: str) -> None:
+    with counted(folder):
+        time.sleep(0.03)
+
+
+@handler(lane="io-short")
+def together_until(folder: str, gate: str) -> None:
+    """Ends when `gate` exists. Its lane has places for others meanwhile, also on a node with one worker."""
+    with counted(folder):
+        time.sleep(0.03)
+        while not Path(gate).exists():
+            time.sleep(0.01)
 
 
 @handler

@@ -33,27 +33,30 @@ def test_one_at_a_time_for_each_tenant_also_while_a_node_is_killed(cluster: Loca
     nodes = cluster.describe()["nodes"]
     with Client(",".join(node["api"] for node in nodes)) as client:
         # Given
-        client.set_limit("tenant:together", 1)
+        client.set_limit("tenant:together_until", 1)
         time.sleep(1.0)  # each node heeds it
         folders = [tmp_path / f"tenant{number}" for number in range(TENANTS)]
-        flooded = tmp_path / "flooded"
+        flooded, gate = tmp_path / "flooded", tmp_path / "gate"
         for folder in (*folders, flooded):
             folder.mkdir()
-        # When: one of them submits much at once, and then the others
-        flood = client.options(tenant="flooded").submit_many("together", [(str(flooded),)] * FLOOD)
+        # When: one of them submits much that cannot end yet, and then the others
+        flood = client.options(tenant="flooded").submit_many("together_until", [(str(flooded), str(gate))] * FLOOD)
         tasks = [
             handle
             for folder in folders
-            for handle in client.options(tenant=folder.name).submit_many("together", [(str(folder),)] * TASKS)
+            for handle in client.options(tenant=folder.name).submit_many(
+                "together_until", [(str(folder), str(folder))] * TASKS
+            )
         ]
         cluster.kill(nodes[1]["name"])
         # Then
         client.wait([task.key for task in tasks], WITHIN_S)
-        assert flood.progress().waiting + flood.progress().running > 0, "the others waited for all of the flood"
-        until(lambda: codes(client, flood[-1].key)[0] == "tenant-limit", "the last of the flood has been read")
+        last = flood[-2].key, flood[-1].key  # partitions have no order among them: either may be the one that runs
+        until(lambda: any(codes(client, key)[0] == "tenant-limit" for key in last), "the flood waits for its tenant")
         for folder in folders:
             counts = (folder / "counts").read_text().split()
             assert set(counts) == {"1"}, counts
             assert len(counts) >= TASKS
+        gate.touch()
         client.wait([task.key for task in flood], WITHIN_S)
         assert set((flooded / "counts").read_text().split()) == {"1"}
