@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import logging
 import shlex
+import time
 from collections.abc import Mapping
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
+from quorate.cluster.kafka.kafka_retry import AGAIN_S, MOVES
 from quorate.cluster.values.kafka_access import KafkaAccess
 
 SEGMENT_BYTES = 32 * 1024 * 1024  # Kafka deletes whole files: so much of a partition stays after its tasks are done
@@ -33,19 +35,27 @@ def with_copies(settings: Settings, copies: int) -> dict[str, str]:
 def lacking(
     admin: AdminClient, wanted: Mapping[str, Settings], timeout_s: float
 ) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
-    """`wanted`: by topic. -> what is not set so, and why some topics do not tell."""
-    asked = [ConfigResource(ResourceType.TOPIC, topic) for topic in wanted]
+    """`wanted`: by topic. -> what is not set so, and why some topics do not tell. A broker hears of a new topic some time after it was
+    made, so one that is unknown is asked for again."""
+    deadline = time.monotonic() + timeout_s
     missing: dict[str, dict[str, str]] = {}
     failed: dict[str, str] = {}
-    for resource, answer in (admin.describe_configs(asked, request_timeout=timeout_s) if asked else {}).items():
-        try:
-            present = {name: entry.value for name, entry in answer.result(timeout_s).items()}
-        except (KafkaException, TimeoutError) as error:
-            failed[resource.name] = str(error)
-            continue
-        different = {name: value for name, value in wanted[resource.name].items() if present.get(name) != value}
-        if different:
-            missing[resource.name] = different
+    left = list(wanted)
+    while left:
+        asked, left = [ConfigResource(ResourceType.TOPIC, topic) for topic in left], []
+        for resource, answer in admin.describe_configs(asked, request_timeout=timeout_s).items():
+            try:
+                present = {name: entry.value for name, entry in answer.result(timeout_s).items()}
+            except (KafkaException, TimeoutError) as error:
+                if isinstance(error, KafkaException) and error.args[0].code() in MOVES and time.monotonic() < deadline:
+                    left.append(resource.name)
+                else:
+                    failed[resource.name] = str(error)
+                continue
+            different = {name: value for name, value in wanted[resource.name].items() if present.get(name) != value}
+            if different:
+                missing[resource.name] = different
+        time.sleep(AGAIN_S if left else 0.0)
     return missing, failed
 
 

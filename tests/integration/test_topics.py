@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -17,13 +18,14 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.producer import TaskProducer, group_consumer
-from quorate.cluster.kafka.topic_admin import RecordDeleter, ensure_topics, repair_topics
+from quorate.cluster.kafka.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
 from quorate.cluster.kafka.topic_partitions import add_partitions
 from quorate.cluster.kafka.topic_settings import OF_TASKS, SEGMENT_BYTES
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.topics import all_topics, dead_topic, owner_topic, task_topic
+from tests.integration.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
 
@@ -49,6 +51,20 @@ def test_a_topic_that_would_delete_what_waits_is_repaired(kafka: str, topic_pref
         found = settings_of(kafka, name)
         assert (found["retention.bytes"], found["retention.ms"], found["cleanup.policy"]) == ("-1", "-1", "delete")
     assert OF_TASKS.items() <= settings_of(kafka, made[0]).items()
+
+
+def test_a_topic_that_the_broker_hears_of_late_gets_its_retention(kafka: str, topic_prefix: str) -> None:
+    topic = f"{topic_prefix}.results"
+    with ThreadPoolExecutor(1) as node:
+        refusal = node.submit(keep_for, kafka, topic, 3600.0, 60.0, timeout_s=30.0)
+        wait([refusal], 1.0)  # for its first question
+        ensure_topics(kafka, [topic])
+        assert refusal.result() is None
+    until(lambda: settings_of(kafka, topic)["retention.ms"] == "3600000", "the broker has the retention")
+
+
+def test_a_topic_that_never_comes_is_named(kafka: str, topic_prefix: str) -> None:
+    assert f"retention of {topic_prefix} was not set" in keep_for(kafka, topic_prefix, 3600.0, 60.0, timeout_s=0.5)
 
 
 def run_topics(kafka: str, prefix: str, how: str) -> str:
