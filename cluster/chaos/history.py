@@ -83,6 +83,15 @@ class Struck:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OffsetSample:
+    """`open_keys`: of all records that no committed offset had passed, read between these two moments."""
+
+    began_s: float
+    ended_s: float
+    open_keys: Set[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class History:
     """`states`: of each accepted key, by the cluster's word at the end. `balances`: of each account at the end; all had `opening_cents`.
     `missing_nodes`: those that were not ready in time, and why. `takes_tasks`: the last submit was answered in time. `refused`: what
@@ -91,7 +100,7 @@ class History:
     he named; None: there is none. `own_guarantee`: what that handler promises. `fired`: how often the schedule had, by the cluster's
     word; None: it had none. `cancelled`: keys of which the cluster said that they are. `committed`, `rolled_back`: numbers of orders.
     `in_outbox`: from when until when the task of an order stood there, of those that were relayed.
-    `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind."""
+    `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind. `offset_samples`: oldest first."""
 
     accepted: Sequence[Accepted]
     effects: Sequence[Effect]
@@ -115,3 +124,4 @@ class History:
     in_outbox: Mapping[int, tuple[float, float]] = field(default_factory=dict)
     limit: int = 0
     leaks: Sequence[str] = ()
+    offset_samples: Sequence[OffsetSample] = ()

@@ -6,6 +6,8 @@ handler without a witness, whether a task has ended) the cluster's own word coun
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -15,6 +17,7 @@ from quorate.cluster.values.task import Cancellation, TaskState
 from quorate.executor import Guarantee
 
 ENDED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
+MAY_LEAVE_NO_MARK = (Work.AT_MOST_ONCE, Work.CANCELLED, Work.YOURS)
 COPIED_S = 1.0  # other brokers have each record after so long
 DYING_S = 2.0  # it stands alone for half a second, and its last answers are on their way
 GIVEN_UP_S = 8.0  # at the earliest: its session was renewed up to 2.5 s before the fault, and lasts 11 s
@@ -65,6 +68,20 @@ def find_lost(history: History) -> list[Breach]:
             is_lost = one.key not in seen
         if is_lost:
             what = f"task {one.key} ({one.work.value}) was accepted and never had its effect; the cluster calls it {state.value}"
+            breaches.append(Breach(what=what, keys=(one.key,)))
+    return breaches
+
+
+def find_passed_early(history: History) -> list[Breach]:
+    """From its submit until its effect a task has a record that would be read again, also if its node never dies."""
+    samples, first_run = history.offset_samples, _first_moments([*history.effects, *history.transfers])
+    breaches: list[Breach] = []
+    for one in _lasting(history):
+        first = bisect_right(samples, one.accepted_s, key=lambda sample: sample.began_s)
+        stop = bisect_right(samples, first_run.get(one.key, math.inf), key=lambda sample: sample.ended_s)
+        passed = next((sample for sample in samples[first:stop] if one.key not in sample.open_keys), None)
+        if passed is not None and one.work not in MAY_LEAVE_NO_MARK:
+            what = f"task {one.key} ({one.work.value}) had not run at {passed.ended_s:.3f}, and offsets had passed its records"
             breaches.append(Breach(what=what, keys=(one.key,)))
     return breaches
 
@@ -242,8 +259,10 @@ def find_unended(history: History) -> list[Breach]:
 
 
 OWN = "your handler's effects are what it promises"
+OFFSETS = "offsets never pass a task that has not run"
 PROMISES: dict[str, Callable[[History], list[Breach]]] = {
     "nothing that was accepted is lost": find_lost,
+    OFFSETS: find_passed_early,
     "exactly-once transfers happen once": find_doubled_transfers,
     "the sum of all accounts holds": find_wrong_balances,
     "exactly-once tasks whose check only looks have one effect": find_doubled_slow,
@@ -261,9 +280,9 @@ PROMISES: dict[str, Callable[[History], list[Breach]]] = {
 
 
 def judge(history: History) -> dict[str, list[Breach]]:
-    """Of each promise what broke it: nothing, if it was kept. Without a witness there is no word of the user's own effects."""
-    judged = [promise for promise in PROMISES if promise != OWN or history.witnessed is not None]
-    return {promise: PROMISES[promise](history) for promise in judged}
+    """Of each promise what broke it: nothing, if it was kept. A promise that had no witness is left out."""
+    has_witness = {OWN: history.witnessed is not None, OFFSETS: bool(history.offset_samples)}
+    return {promise: find(history) for promise, find in PROMISES.items() if has_witness.get(promise, True)}
 
 
 def recoveries(history: History) -> list[float]:
@@ -280,9 +299,11 @@ def recoveries(history: History) -> list[float]:
 
 def first_runs(history: History) -> dict[int, float]:
     """When each task first had its effect, by its key. Not of slow ones, which have it after seconds of work."""
+    return _first_moments([*(one for one in history.effects if one.work is not Work.SLOW), *history.transfers])
+
+
+def _first_moments(marks: Iterable[Effect | Transfer]) -> dict[int, float]:
     moments: dict[int, float] = {}
-    marks: list[Effect | Transfer] = [one for one in history.effects if one.work is not Work.SLOW]
-    marks += history.transfers
     for mark in marks:
         moments[mark.key] = min(mark.at_s, moments.get(mark.key, mark.at_s))
     return moments
@@ -290,7 +311,7 @@ def first_runs(history: History) -> dict[int, float]:
 
 def lost_with_brokers(history: History) -> int:
     """How many of those that may be lost have had no effect. Only of tasks that must have one, and leave a mark."""
-    sure = [one for one in history.accepted if one.work not in (Work.AT_MOST_ONCE, Work.CANCELLED, Work.YOURS)]
+    sure = [one for one in history.accepted if one.work not in MAY_LEAVE_NO_MARK]
     orders = _orders_at_risk(history) - _orders_run(history)
     return len(may_be_lost(sure, history.faults) - _seen(history)) + len(orders)
 

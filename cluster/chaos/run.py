@@ -25,6 +25,7 @@ from quorate.cluster.chaos.leaks import grown, left_behind
 from quorate.cluster.chaos.machines import Machines
 from quorate.cluster.chaos.maintenance import maintain
 from quorate.cluster.chaos.network import PROXY_HOST, Network
+from quorate.cluster.chaos.offset_watch import OffsetWatch
 from quorate.cluster.chaos.orders import Orders
 from quorate.cluster.chaos.own_parts import DEFAULTS, environment_of
 from quorate.cluster.chaos.plan import Planned, Target, plan_faults
@@ -46,6 +47,7 @@ CALM_S = 2.0  # of work in a whole cluster, at the end
 LOOK_S = 0.5
 ASKED_S = 10.0
 EXPLAINED_MAX = 5
+PREFIX = "quorate"
 OURS = "QUORATE_"  # settings of another cluster, which this one must not hear of
 KEPT = ("QUORATE_CACHE",)
 
@@ -128,6 +130,10 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
         with Client(site.addresses, timeout_s=ASKED_S) as client:
             set_up(client, effects)
         site.orders.start()
+        offsets = OffsetWatch(site.brokers.bootstrap, PREFIX)
+        if order.brokers == 1 or order.settings.acks == "all":  # else Kafka acknowledges records before it shows them
+            offsets.start()
+            ended.callback(offsets.stop)
         submitter = Submitter(site.addresses, draw, folder / "submits.jsonl")
         started_s = time.time()
         submitter.start()
@@ -135,7 +141,11 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
         faults = _strike(order, site, submitter, tell)
         history = _settle(site, submitter, faults, effects, tell)
     return replace(
-        history, started_s=started_s, effects=read_effects(effects), leaks=[*history.leaks, *left_behind(folder)]
+        history,
+        started_s=started_s,
+        effects=read_effects(effects),
+        leaks=[*history.leaks, *left_behind(folder)],
+        offset_samples=offsets.samples,
     )
 
 
@@ -151,6 +161,7 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
         order.nodes,
         modules,
         kafka=brokers.bootstrap,
+        prefix=PREFIX,
         workers=order.settings.workers or 1,
         guarantee=order.settings.guarantee,
         result_ttl_s=order.settings.result_ttl_s,

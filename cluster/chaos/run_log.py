@@ -13,6 +13,8 @@ from quorate.cluster.chaos.judges import recoveries
 from quorate.cluster.chaos.verdict import Verdict
 from quorate.cluster.values.errors import SettingsError
 
+LOGGED = ("kept", "seed", "minutes", "nodes", "brokers", "acks", "maintenance", "submits", "tasks", "offset_samples")
+
 Run = dict[str, Any]
 
 
@@ -25,7 +27,7 @@ def run_of(verdict: Verdict) -> Run:
     words = verdict.as_json()
     return {
         "began": datetime.fromtimestamp(history.started_s, UTC).isoformat(timespec="seconds"),
-        **{name: words[name] for name in ("kept", "seed", "minutes", "nodes", "maintenance", "submits", "tasks")},
+        **{name: words[name] for name in LOGGED},
         "broken": {promise: len(found) for promise, found in words["broken"].items()},
         "recoveries_s": by_kind,
     }

@@ -33,7 +33,8 @@ class LagReader:
         self._client = silent_client(KafkaAccess.of(kafka), "unused")
         self._places: list[Place] = []
         self._places_until = 0.0
-        self.committed: dict[Place, int] = {}  # as of the last `read`, as is
+        self.committed: dict[Place, int] = {}  # as of the last `read`, as are
+        self.ends: dict[Place, int] = {}
         self.open: dict[Place, int] = {}  # how many records are not completed
 
     def close(self) -> None:
@@ -47,7 +48,7 @@ class LagReader:
             self._find_places(timeout_s)
             # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
             committed = self.committed = self._offsets.read(self._places, timeout_s)
-            ends = offsets_at(self._client, self._places, OFFSET_END, timeout_s)
+            ends = self.ends = offsets_at(self._client, self._places, OFFSET_END, timeout_s)
             never = [place for place, end in ends.items() if place not in committed and end > 0]
             begins = offsets_at(self._client, never, OFFSET_BEGINNING, timeout_s) if never else {}
         except KafkaException as error:

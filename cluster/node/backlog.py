@@ -27,12 +27,12 @@ from quorate.cluster.values.topics import (
     PARKED,
     QUEUES,
     all_topics,
-    delay_group,
     delay_topics,
     history_topic,
     parked_topic,
     task_topic,
     task_topics,
+    topics_by_group,
 )
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
@@ -64,8 +64,7 @@ class Backlog:
         self._submits, self._settled, self._loads = submits, settled, loads
         self._parked = parked_topic(settings.prefix)
         self._tiers = list(delay_topics(settings.prefix))
-        groups = {topic: [topic] for topic in [*task_topics(settings.prefix), self._parked]}
-        self._lag = LagReader(settings.kafka_access, groups | {delay_group(settings.prefix): self._tiers})
+        self._lag = LagReader(settings.kafka_access, topics_by_group(settings.prefix))
         self.own: Mapping[str, int] = {}
         self._completed, self._deleter = CompletedRecords(), RecordDeleter(settings.kafka_access)
         self._thread = WatchedThread("backlog", self._run, failed)

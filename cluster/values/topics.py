@@ -120,9 +120,14 @@ def all_topics(prefix: str) -> list[str]:
     return [*keyed_topics(prefix), history_topic(prefix)]
 
 
+def topics_by_group(prefix: str) -> dict[str, list[str]]:
+    """All groups that nodes consume in: one a topic of tasks, named like it, and one for all tiers."""
+    groups = {topic: [topic] for topic in [*task_topics(prefix), parked_topic(prefix)]}
+    return groups | {delay_group(prefix): list(delay_topics(prefix))}
+
+
 def all_groups(prefix: str) -> list[str]:
-    """All that nodes consume in: one a topic of tasks, named like it, and one for all tiers."""
-    return [*task_topics(prefix), parked_topic(prefix), delay_group(prefix)]
+    return list(topics_by_group(prefix))
 
 
 def lane_of(declared: str | None, *, is_async: bool) -> str:

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.chaos.history import Accepted, Effect, History, Struck, Transfer, Work
-from quorate.cluster.chaos.judges import OWN, PROMISES, has_never_run, judge, lost_with_brokers, recoveries
+from quorate.cluster.chaos.history import Accepted, Effect, History, OffsetSample, Struck, Transfer, Work
+from quorate.cluster.chaos.judges import OFFSETS, OWN, PROMISES, has_never_run, judge, lost_with_brokers, recoveries
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
 
@@ -76,8 +76,9 @@ GOOD = History(
 
 
 def test_a_good_history_breaks_no_promise() -> None:
-    assert judge(GOOD) == {promise: [] for promise in PROMISES if promise != OWN}
-    assert judge(replace(GOOD, witnessed={7: 2, 8: 3})) == {promise: [] for promise in PROMISES}
+    assert judge(GOOD) == {promise: [] for promise in PROMISES if promise not in (OWN, OFFSETS)}
+    samples = [OffsetSample(began_s=11.0, ended_s=11.1, open_keys={6, 9})]
+    assert judge(replace(GOOD, witnessed={7: 2, 8: 3}, offset_samples=samples)) == {promise: [] for promise in PROMISES}
 
 
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
@@ -265,3 +266,20 @@ def test_a_node_that_was_given_up_may_begin_what_was_cancelled_meanwhile(lasted_
     fault = Struck(kind="fill the disk of a node", names=("node1",), began_s=20.5 - lasted_s, ended_s=20.5)
     history = replace(GOOD, effects=[*GOOD.effects, ran], faults=[fault])
     assert bool(judge(history)["what is cancelled does not run"]) is is_broken
+
+
+@pytest.mark.parametrize(
+    ("began_s", "ended_s", "open_keys", "passed"),
+    [
+        (11.0, 11.1, {6, 9}, []),  # those that need leave no mark may be passed
+        (11.0, 11.1, {6}, [9]),
+        (11.0, 11.1, set(), [6, 9]),
+        (10.15, 10.16, {6, 9}, [2]),
+        (12.9, 13.1, {9}, []),  # 6 ran meanwhile
+        (10.0, 10.02, set(), []),  # all were accepted meanwhile
+    ],
+)
+def test_a_task_has_an_open_record_from_its_submit_until_its_effect(began_s, ended_s, open_keys, passed):
+    sample = OffsetSample(began_s=began_s, ended_s=ended_s, open_keys=open_keys)
+    found = judge(replace(GOOD, offset_samples=[sample]))[OFFSETS]
+    assert [key for breach in found for key in breach.keys] == passed
