@@ -340,9 +340,9 @@ class Executor:
         """The last decisions, each with its why, oldest first."""
         return self._intake.call(self._owner.scheduler.reasons)[-REASONS_MAX:]
 
-    def place(self, seq: int, handler: str) -> TaskPlace:
+    def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
         """Whether a task of this handler that was offered, and has not ended, runs or waits."""
-        return self._intake.call(lambda: self._owner.commands.place(seq, handler))
+        return self._intake.call(lambda: self._owner.commands.place(seq, handler, kind))
 
     def use(self, handlers: Collection[str]) -> Mapping[str, tuple[int, int]]:
         """Of each of these handlers how many tasks wait here, and how many run, behind all limits that were given before."""

@@ -110,17 +110,18 @@ class OwnerCommands:
             if task is not None
         ]
 
-    def place(self, seq: int, handler: str) -> TaskPlace:
+    def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
         """Of a task that is here."""
         use = self._scheduler.backlog.uses.get(handler)
         running, limit = (0, UNLIMITED) if use is None else (use.running, use.limit)
-        counts = {"handler_running": running, "handler_max": 0 if limit == UNLIMITED else limit}
+        lane = self._scheduler.labels.lane(handler, kind)
+        place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)
         for number, started in self._scheduler.find({seq}):
             runner = self._supervisor.runners[number]
             since_s = dict(runner.running()).get(started)
             if since_s is not None:
-                return TaskPlace(running_s=max(0.0, time.monotonic() - since_s), pid=runner.pid, **counts)
-        return TaskPlace(**counts)
+                return replace(place, running_s=max(0.0, time.monotonic() - since_s), pid=runner.pid)
+        return place
 
     def statistics(self) -> ExecutorStatistics:
         counts, processes = self._outcomes.counts, self._supervisor.runners

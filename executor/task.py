@@ -238,12 +238,14 @@ class HandlerRuns:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskPlace:
     """Where a task is that was offered and has not ended. `running_s`: for how long it runs; None: it waits. `pid`: of its process, 0 if it
-    is in none. `handler_running`: so much of its handler runs here, of `handler_max` that may; 0: any number."""
+    is in none. `handler_running`: so much of its handler runs here, of `handler_max` that may; 0: any number. `lane`: as this executor
+    labels it now."""
 
     running_s: float | None = None
     pid: int = 0
     handler_running: int = 0
     handler_max: int = 0
+    lane: Lane | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -84,7 +84,8 @@ class Explanations:
         status = facts.status
         here = self._flow.envelope(status.key)
         if here is not None:
-            place = self._executor.place(status.key, here.handler) if status.state is TaskState.RUNNING else None
+            is_offered = status.state is TaskState.RUNNING
+            place = self._executor.place(status.key, here.handler, here.kind) if is_offered else None
             each = tenants_of(self._limits()).get(here.handler, 0) if self._flow.tenants.waits(status.key) else 0
             return replace(facts, handler=here.handler, submitted_ms=here.submitted_ms, place=place, each_tenant=each)
         if status.due_ms > facts.now_ms:
@@ -114,6 +115,8 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
+        if facts.place is not None and facts.place.lane is not None:
+            lane = facts.place.lane  # the cluster learns it only from runs that have ended
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,

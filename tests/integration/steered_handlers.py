@@ -53,6 +53,12 @@ def gated(folder: str, gate: str, context: Context) -> None:
 
 
 @handler
+def turns_out_long(gate: str) -> None:
+    while not Path(gate).exists():
+        time.sleep(0.01)
+
+
+@handler
 def takes_long(s: float) -> None:
     time.sleep(s)
 

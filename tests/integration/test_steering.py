@@ -418,3 +418,22 @@ def test_a_tenants_flood_does_not_delay_another_ones_ten(steered: Steered) -> No
 
 def range_of(count: int) -> list[tuple[int]]:
     return [(number,) for number in range(count)]
+
+
+def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, tmp_path: Path) -> None:
+    """No run has ended, so only the node that runs one knows its lane."""
+    gate = tmp_path / "gate"
+    keys = [handle.key for handle in steered.client.submit_many("turns_out_long", [(str(gate),)] * 30)]
+
+    def is_told() -> bool:
+        return any("Longest runs turns_out_long" in steered.client.explain(key).whys[0].sentence for key in keys)
+
+    try:
+        until(
+            lambda: any(one.lane == "cpu-long" and one.queued for view in steered.client.lanes() for one in view.lanes),
+            "they wait as long ones",
+        )
+        until(is_told, "the long task is named")
+    finally:
+        gate.touch()
+    steered.client.wait(keys, WITHIN_S)
