@@ -171,8 +171,8 @@ class Scheduler:
             lambda key: self._keys.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
             timeout_s=ANSWER_S,
         )
-        for key, why in missing.items():
-            self._hold(names[key], f"Kafka did not acknowledge task {key} ({why})", AGAIN_S)
+        for name, why in {names[key]: why for key, why in missing.items()}.items():
+            self._hold(name, f"Kafka did not acknowledge its tasks ({why})", AGAIN_S)
 
     def _prepare(self, state: ScheduleState, firing: Firing) -> tuple[str, bytes] | None:
         """Topic and record, or None: later."""

@@ -14,6 +14,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.schedules import Schedules
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import KeyService, Refused
+from quorate.executor import encode_arguments
 
 pytestmark = pytest.mark.integration
 
@@ -26,7 +27,13 @@ class Ground:
     def __init__(self, keys: KeyService, table: SchedulesTable) -> None:
         self.keys, self.table = keys, table
         self.schedules = Schedules(keys, table, submits=None)  # of use to new schedules only
-        keys.command(add(Schedule(name="s", handler="h", arguments=b"", every_ms=3_600_000), "me", is_replacing=False))
+        keys.command(
+            add(
+                Schedule(name="s", handler="h", arguments=encode_arguments((), {}), every_ms=3_600_000),
+                "me",
+                is_replacing=False,
+            )
+        )
 
     def state(self) -> ScheduleState:
         state = self.table.get("s")
