@@ -159,7 +159,7 @@ class KeyService(KeyCalls, KeyReads):
         return key in self._started().ledger.executed
 
     def add_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        """-> the new group. Refused while another change is under way, or when the group is not what this node knows."""
+        """-> the new group. `OutcomeUnknown` also when another change comes between: ask again."""
         return self._change(_adding(node), timeout_s)
 
     async def aadd_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
@@ -179,26 +179,20 @@ class KeyService(KeyCalls, KeyReads):
 
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
         deadline = time.monotonic() + timeout_s
-        if self._seems_done(edit):
-            with _before_any_change():
-                self.barrier(timeout_s=timeout_s)
+        with _before_any_change():
+            self.barrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return result(self._start_change(edit, left_s), left_s)
 
     async def _achange(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
         deadline = time.monotonic() + timeout_s
-        if self._seems_done(edit):
-            with _before_any_change():
-                await self.abarrier(timeout_s=timeout_s)
+        with _before_any_change():
+            await self.abarrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return await aresult(self._start_change(edit, left_s), left_s)
 
-    def _seems_done(self, edit: GroupEdit) -> bool:
-        """So says the local replica, which may lag: only after a barrier is that a success. A real change is judged by the leader."""
-        group = set(self.members())
-        return edit(group) == group
-
     def _start_change(self, edit: GroupEdit, timeout_s: float) -> Future[tuple[str, ...]]:
+        """Behind a barrier: a replica that lags would take an earlier change for the one that is wanted."""
         before = self.members()
         after = edit(set(before))
         if after != set(before):

@@ -142,7 +142,12 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     address = settings.bound(settings.api)
     guard = Guard.of(settings)
     server = ApiServer(
-        running, address, is_ready=lambda: not running.why_not_ready(), guard=guard, submits_at=settings.submits_at
+        running,
+        address,
+        is_ready=lambda: not running.why_not_ready(),
+        guard=guard,
+        submits_at=settings.submits_at,
+        await_majority=running.await_majority,
     )
     web = _web_server(settings, running, guard) if settings.probes else None
     try:

@@ -183,6 +183,10 @@ class NodeAnswers:
         `Unavailable`. Safe to repeat."""
         return self._by.changes.free_unique(value, who=who, timeout_s=timeout_s)
 
+    def await_majority(self, timeout_s: float) -> None:
+        """Returns when this node can have a change made at once. Raises `Unavailable`."""
+        self._by.changes.await_majority(timeout_s)
+
     def limits(self) -> LimitsView:
         return self._by.views.limits()
 
@@ -192,7 +196,7 @@ class NodeAnswers:
         return self._by.views.limits()
 
     def add_member(self, node: str, *, timeout_s: float) -> list[str]:
-        """-> the group afterwards. Raises `Refused` (while another change is under way), `Unavailable`. Safe to repeat."""
+        """-> the group afterwards. Raises `Refused`, `Unavailable`. Safe to repeat."""
         return self._by.changes.group(self._by.keys.add_member, node, timeout_s)
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:

@@ -45,6 +45,12 @@ class OperatorChanges:
     def __init__(self, keys: KeyService, limiting: LimitsInForce) -> None:
         self._keys, self._limiting = keys, limiting
 
+    def await_majority(self, timeout_s: float) -> None:
+        try:
+            self._keys.barrier(timeout_s=timeout_s)
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable("nothing was changed: no majority of the group answered in time") from error
+
     def limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> None:
         """Returns when it governs this node."""
         if verb not in tuple(Verb):
@@ -86,7 +92,10 @@ class OperatorChanges:
     def group(self, change: Callable[..., tuple[str, ...]], node: str, timeout_s: float) -> list[str]:
         """-> the group afterwards."""
         with ledger_errors("quorate member list"):
-            return list(change(node, timeout_s=timeout_s))
+            try:
+                return list(change(node, timeout_s=timeout_s))
+            except ValueError as error:  # no member would be left
+                raise Refused(str(error)) from error
 
     def session_ended(self, node: str, session: int, timeout_s: float) -> None:
         """Every caller of the API can say so: it is believed of an address to which this node has no link and that refuses a new one."""

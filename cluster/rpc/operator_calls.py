@@ -48,7 +48,7 @@ METHODS = pb.DESCRIPTOR.services_by_name["Quorate"].methods_by_name
 class OperatorCall:
     """`name`: of the call; the .proto names its messages. `function`: of the node's API. `kind`: the class of what it answers; None:
     nothing, or a plain value. `field`: where in the answer that stands, "" if the answer has its very fields; `is_list`: many.
-    `attempt_s`: one node's chance to answer, where it is longer."""
+    `attempt_s`: one node's chance to answer, where it is longer. `is_change`: made late, it could undo what its caller did next."""
 
     name: str
     function: str
@@ -56,6 +56,7 @@ class OperatorCall:
     field: str = ""
     _: KW_ONLY
     is_list: bool = False
+    is_change: bool = False
     attempt_s: float | None = None
 
     def request(self) -> Any:
@@ -68,8 +69,8 @@ class OperatorCall:
 _TABLE = (
     OperatorCall("View", "view", NodeView),
     OperatorCall("Members", "members", MemberView, "members", is_list=True),
-    OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=CHANGE_S),
-    OperatorCall("RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=CHANGE_S),
+    OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
+    OperatorCall("RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
     OperatorCall("SessionEnded", "session_ended"),
     OperatorCall("Machine", "machine", MachineView, attempt_s=LOOK_S),
     OperatorCall("Lanes", "lanes", LanesView),
@@ -78,20 +79,20 @@ _TABLE = (
     OperatorCall("Handlers", "handlers", HandlersView),
     OperatorCall("ReloadHandlers", "reload_handlers", HandlersView),
     OperatorCall("Limits", "limits", LimitsView),
-    OperatorCall("ChangeLimit", "change_limit", LimitsView),
-    OperatorCall("RenameHandler", "rename_handler", HandlersView),
-    OperatorCall("FreeUnique", "free_unique", None, "key"),
+    OperatorCall("ChangeLimit", "change_limit", LimitsView, is_change=True),
+    OperatorCall("RenameHandler", "rename_handler", HandlersView, is_change=True),
+    OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True),
     OperatorCall("Output", "output", OutputView, "output"),
     OperatorCall("Dead", "dead", DeadPage, attempt_s=LOOK_S),
-    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=LOOK_S),
+    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=LOOK_S, is_change=True),
     OperatorCall("Delayed", "delayed", DelayedPage, attempt_s=LOOK_S),
     OperatorCall("Doubts", "doubts", DoubtsPage, attempt_s=LOOK_S),
-    OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True),
+    OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True, is_change=True),
     OperatorCall("Overtaken", "overtaken", OvertakenPage),
     OperatorCall("History", "history", HistoryPage, attempt_s=LOOK_S),
     OperatorCall("Explain", "explain", ExplainView, attempt_s=LOOK_S),
-    OperatorCall("AddSchedule", "add_schedule", None, "is_new"),
-    OperatorCall("ChangeSchedule", "change_schedule"),
+    OperatorCall("AddSchedule", "add_schedule", None, "is_new", is_change=True),
+    OperatorCall("ChangeSchedule", "change_schedule", is_change=True),
     OperatorCall("Schedules", "schedules", SchedulesPage),
 )
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in _TABLE}

@@ -26,7 +26,8 @@ OPTIONS = [
 
 class ApiServer:
     """Serves `api` at `address` ("host:port") from `start` to `stop`. Stopping twice is harmless. `is_ready()`: for the health service.
-    `submits_at`: of a second port, which only takes submits, where it listens and its number for clients; 0: the same."""
+    `submits_at`: of a second port, which only takes submits, where it listens and its number for clients; 0: the same.
+    `await_majority(timeout_s)`: before an operator's change, where `api` has a ledger."""
 
     def __init__(
         self,
@@ -35,11 +36,12 @@ class ApiServer:
         is_ready: Callable[[], bool] = lambda: True,
         guard: Guard | None = None,
         submits_at: tuple[str, int] | None = None,
+        await_majority: Callable[[float], None] | None = None,
     ) -> None:
         self._address, self._guard = address, guard or Guard()
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="quorate-api")
         self._server = grpc.server(self._threads, options=OPTIONS, interceptors=self._guard.interceptors)
-        self._servicer = Servicer(api)
+        self._servicer = Servicer(api, await_majority)
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)

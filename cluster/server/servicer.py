@@ -22,7 +22,7 @@ from quorate.cluster.rpc.key_runs import decode_runs, encode_runs
 from quorate.cluster.rpc.mirror import fill
 from quorate.cluster.rpc.operator_calls import CALLS, OperatorCall, answer_of, arguments_of
 from quorate.cluster.server.call_errors import CHECKS, CallContext, answer, check_count, left_s, refuse
-from quorate.cluster.values.errors import Exhausted
+from quorate.cluster.values.errors import Exhausted, Unavailable
 from quorate.cluster.values.task import Submitted
 
 if TYPE_CHECKING:  # what answers in place of a node needs none of its libraries
@@ -37,8 +37,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
 
     submit_port: pb.SubmitPort | None = None
 
-    def __init__(self, api: NodeAnswers) -> None:
-        self._api = api
+    def __init__(self, api: NodeAnswers, await_majority: Callable[[float], None] | None = None) -> None:
+        self._api, self._await_majority = api, await_majority
         self._waits = threading.BoundedSemaphore(WAITS_MAX)
 
     def Submit(self, request: pb.SubmitRequest, context: grpc.ServicerContext) -> pb.SubmitResponse:
@@ -95,6 +95,15 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         counts, open_keys = answer(context, lambda: self._api.count(keys))
         return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_runs(open_keys))
 
+    def before_change(self, context: grpc.ServicerContext) -> None:
+        """The wait for a majority comes first, and then a look whether the caller is still there. The deadline does not tell: callers are
+        interrupted, and a node that was paused counts it from when it read the request. Raises `Unavailable`."""
+        if self._await_majority is None:
+            return
+        self._await_majority(left_s(context))
+        if not context.is_active():
+            raise Unavailable("nothing was changed: the caller has left")
+
 
 @cache
 def _has_deadline(function: Callable[..., Any]) -> bool:
@@ -108,6 +117,8 @@ def _answering(name: str, call: OperatorCall) -> Callable[..., Any]:
     def serve(self: Servicer, request: Any, context: grpc.ServicerContext) -> Any:
         if check is not None:
             check(request, context)
+        if call.is_change:
+            answer(context, lambda: self.before_change(context))
         arguments = arguments_of(request)
         if _has_deadline(getattr(type(self._api), call.function)):
             arguments["timeout_s"] = left_s(context)

@@ -3,6 +3,9 @@
 Each record holds the whole group before and after, so that the log needs no other source. A record that is cut off by a conflict takes
 its group with it. One change at a time: a leader appends the next only when the last is applied, and when it has applied an
 entry of its own term (A7, and the overlap of majorities that the proof of Raft's single-node change needs).
+
+A group that has changed and changed back looks as before. So a change counts only if its proposer had applied the last one when it sent it,
+and a proposer that applies another's change gives up its own (`GroupCommit.regrouped`): none outlives a later one.
 """
 
 from __future__ import annotations
@@ -53,6 +56,7 @@ def refusal(
     change_in_log: bool,
     own_term_applied: bool,
     known: bool,
+    proposer_lags: bool,
     leader: str,
     missing_entries: dict[str, int | None],
 ) -> str | None:
@@ -63,6 +67,8 @@ def refusal(
         return "this very change was made before"
     if change_in_log or not own_term_applied:
         return "an earlier change, or the first entry of this leader, is not applied yet"
+    if proposer_lags:
+        return "its proposer had not applied the last change"
     if tuple(sorted(group)) != tuple(sorted(change.before)):
         return f"the group is {', '.join(group)} now"
     if len(added) + len(removed) != 1 or not change.after:

@@ -55,7 +55,8 @@ class MessageHandlers:
                 self._adopt_if_newer(message)
             case "apply_command":
                 if self._library.is_leader():
-                    self._proposals.add(message["command"])
+                    applied = message.get("applied")
+                    self._proposals.add(message["command"], applied if type(applied) is int else None)
             case "pre_vote":
                 self._campaigns.answer_pre_vote(peer, message)
             case "pre_vote_answer":

@@ -45,7 +45,7 @@ FIELDS: dict[str, dict[str, type]] = {
     "response_vote": {"term": int},
     "newer_term": {"term": int},  # the answer to a message of an older term
     "timeout_now": {"term": int},
-    "apply_command": {"command": bytes},
+    "apply_command": {"command": bytes},  # and "applied", but not from version 0.1
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
 }

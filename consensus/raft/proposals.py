@@ -37,15 +37,16 @@ class Proposals:
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
         self._library, self._log, self._peers = library, log, peers
         self._replication, self._machine = replication, machine
-        self._waiting: deque[bytes] = deque()
+        self._waiting: deque[tuple[bytes, int | None]] = deque()
         self._waiting_bytes = 0
         self._hands_over_until = self._appended_at = float("-inf")
         self._is_patient = True  # all that wait
 
-    def add(self, command: bytes) -> None:
-        """Taken at the next tick, or soon; dropped when there is no leader: repeat it."""
+    def add(self, command: bytes, applied: int | None = None) -> None:
+        """Taken at the next tick, or soon; dropped when there is no leader: repeat it. `applied`: how far its proposer had applied the
+        log, which version 0.1 does not say."""
         if self._waiting_bytes + len(command) <= PROPOSALS_BYTES_MAX:
-            self._waiting.append(command)
+            self._waiting.append((command, applied))
             self._waiting_bytes += len(command)
             self._is_patient = self._is_patient and not is_urgent(command)
 
@@ -78,23 +79,23 @@ class Proposals:
         commands, self._waiting, self._waiting_bytes, self._is_patient = self._waiting, deque(), 0, True
         if not self._library.is_leader():
             if (leader := self._library.leader()) is not None and self._log.disk_full is None:
-                for command in commands:
-                    self._links.send(leader, {"type": "apply_command", "command": command})
+                for command, applied in commands:
+                    self._links.send(leader, {"type": "apply_command", "command": command, "applied": applied})
             return
         self._appended_at = self._clock()
-        for command in commands:
+        for command, applied in commands:
             change = membership.group_change(command)
             if change is None:
                 if command[:1] == membership.MEMBERSHIP:
                     continue  # none that this version understands
-            elif not self._may_change(change):
+            elif not self._may_change(change, applied):
                 continue
             self._log.add((command, self._log.end().index + 1, self._library.term))
             if change is not None:
                 self._peers.regroup(self._log.groups.current)
         self._library.replicate()
 
-    def _may_change(self, change: membership.GroupChange) -> bool:
+    def _may_change(self, change: membership.GroupChange, applied: int | None) -> bool:
         learners = self._library.learners()
         is_known = self._machine.knows(change.proposer, change.seq)
         why = membership.refusal(
@@ -103,6 +104,7 @@ class Proposals:
             change_in_log=self._log.groups.changed_at > self._library.last_applied,
             own_term_applied=self._library.has_applied_own_term(),
             known=is_known,
+            proposer_lags=applied is not None and applied < self._log.groups.changed_at,
             leader=self._name,
             missing_entries={node.id: self._replication.missing_entries(node) for node in learners},
         )

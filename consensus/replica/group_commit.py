@@ -245,6 +245,18 @@ class GroupCommit:
         self.waiting_bytes += sum(call.size_bytes for call in again)
         self._check_at = min([self._check_at, *(call.deadline for call in again)])
 
+    def regrouped(self, group: tuple[str, ...], now: float) -> None:
+        """Another change of the group may have come before those that are open here. They end, as a repeat could undo a later one."""
+        for call in self.waiting:
+            if call.alone:
+                _finish_change(call, group)
+        for seq, entry in list(self.in_flight.items()):
+            if entry.data.startswith(MEMBERSHIP):
+                del self.in_flight[seq]
+                self._keep(seq, entry, None, now)
+                for call in entry.calls.values():
+                    _finish_change(call, group)
+
     def expire(self, now: float) -> None:
         if now < self._check_at:
             return
@@ -304,3 +316,11 @@ def _finish(call: Call, answer: Any) -> None:
         call.fail(Refused(str(answer["refused"])))
     else:
         call.finish(answer, None)
+
+
+def _finish_change(call: Call, group: tuple[str, ...]) -> None:
+    *_, wanted = call.command(0)
+    if wanted == list(group):
+        call.finish(wanted, None)
+    else:
+        call.fail(OutcomeUnknown("the group may have been changed meanwhile: look at it, and ask again"))

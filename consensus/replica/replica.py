@@ -96,11 +96,11 @@ class Replica:
     def step(self, wait_s: float) -> None:
         """One tick, waiting `wait_s` at most for something to arrive."""
         now = self._clock()
+        self.group.expire(now)  # first: a process that was paused proposes nothing that its caller has given up
         if self.raft.library.leader() is not None:
             self._keep_session(now)
             for command in self.group.propose(now, int(self._wall() * 1000)):
-                self.raft.proposals.add(command)
-        self.group.expire(now)
+                self.raft.proposals.add(command, self.raft.library.last_applied)
         if now >= self._judge_at:
             self._judge_at = now + LOOK_EVERY_S
             self._judge_leases(now)
@@ -129,12 +129,15 @@ class Replica:
             applied = self.ledger.apply(entry, term)
             if applied.proposer == self.group.proposer:
                 self.group.answered(applied.seq, applied.answers, self._clock())
+            if kind == MEMBERSHIP:
+                self.group.regrouped(self.ledger.members.nodes, self._clock())
         self.hashes.applied(index, self.ledger.hash)
 
     def install(self, snapshot: Snapshot) -> None:
         self._load(snapshot)
         for seq, answers in self.ledger.stored_answers(self.group.proposer).items():
             self.group.answered(seq, answers, self._clock())  # answered inside the snapshot
+        self.group.regrouped(self.ledger.members.nodes, self._clock())  # it may hide any number of changes
 
     def proposes_soon(self) -> bool:
         return bool(self.group.waiting or self.group.in_flight)

@@ -257,6 +257,46 @@ def a7b_a_restarted_group_is_the_last_in_its_log(story: Story) -> None:
     story.leader()
 
 
+def a7c_a_removal_that_two_nodes_propose_is_not_repeated_after_the_return(story: Story) -> None:
+    """An operator asked one node, had no answer in time, and asked another. Chaos seed 985417."""
+    leader = story.leader()
+    slow, leaving = story.others(leader)[:2]
+    doubled = _ask_for_removal(story, slow, leaving)
+    _remove_and_add(story, leader, leaving)
+    _expect_whole_group(story)
+    story.committed([doubled])
+
+
+def a7d_a_removal_that_arrives_after_the_return_is_dropped(story: Story) -> None:
+    """As A7c, but the network holds the proposal."""
+    leader = story.leader()
+    slow, leaving = story.others(leader)[:2]
+    story.cluster.network.cut(slow.name, leader.name, holds=True)
+    _ask_for_removal(story, slow, leaving)
+    story.pass_s(0.05)
+    _remove_and_add(story, leader, leaving)
+    story.cluster.network.mend(slow.name, leader.name)
+    _expect_whole_group(story)
+
+
+def _ask_for_removal(story: Story, asked: SimNode, leaving: SimNode) -> Record:
+    everybody = set(story.cluster.nodes)
+    removal = operations.change_group(everybody, everybody - {leaving.name})
+    return story.cluster.workload.call(asked, "change group", removal, CALL_S)
+
+
+def _remove_and_add(story: Story, leader: SimNode, leaving: SimNode) -> None:
+    story.committed([_ask_for_removal(story, leader, leaving)])
+    back = operations.change_group(story.cluster.group(), story.cluster.nodes)
+    story.committed([story.cluster.workload.call(leader, "change group", back, CALL_S)])
+
+
+def _expect_whole_group(story: Story) -> None:
+    story.pass_s(CALL_S)
+    if missing := set(story.cluster.nodes) - set(story.cluster.group()):
+        raise Violation("I14", f"{', '.join(missing)} was added again, and is no member")
+
+
 def a8_a_vote_that_comes_twice_is_one_vote(story: Story) -> None:
     """A8: five nodes; a candidate is heard by one other only, whose answer comes twice."""
     leader = story.leader()
@@ -342,6 +382,18 @@ def c3_a_new_life_hears_no_old_answers(story: Story) -> None:
     story.committed(story.one_by_one(asking, 20))
 
 
+def c6_a_node_that_wakes_up_proposes_nothing_whose_time_is_over(story: Story) -> None:
+    """Its caller may have asked another node, and for the opposite since."""
+    sleeper = story.others(story.leader())[0]
+    [late] = story.notes(sleeper, 1, timeout_s=0.05)
+    sleeper.pause()
+    story.pass_s(0.2)
+    sleeper.resume()
+    story.pass_s(1.0)
+    if late.heard is not Heard.REFUSED:
+        raise Violation("I8", f"a call was first proposed after its deadline, and is {late.heard.value}")
+
+
 def d6_a_new_command_waits_for_the_last_old_node(story: Story) -> None:
     """D6: one of three nodes runs version 0.1 when a unique value is to be freed; then it is updated."""
     leader = story.leader()
@@ -393,11 +445,14 @@ STORIES: dict[str, tuple[Callable[[Story], None], int]] = {  # and how many node
     "A6": (a6_chunks_in_any_order_make_the_right_snapshot, 3),
     "A7": (a7_two_removals_at_once_are_one, 3),
     "A7b": (a7b_a_restarted_group_is_the_last_in_its_log, 3),
+    "A7c": (a7c_a_removal_that_two_nodes_propose_is_not_repeated_after_the_return, 5),
+    "A7d": (a7d_a_removal_that_arrives_after_the_return_is_dropped, 5),
     "A8": (a8_a_vote_that_comes_twice_is_one_vote, 5),
     "B6": (b6_a_torn_vote_is_no_old_vote, 3),
     "B2": (b2_a_snapshot_costs_no_entries, 3),
     "B10": (b10_an_empty_disk_elects_nobody_who_lacks_entries, 3),
     "C3": (c3_a_new_life_hears_no_old_answers, 3),
+    "C6": (c6_a_node_that_wakes_up_proposes_nothing_whose_time_is_over, 3),
     "D6": (d6_a_new_command_waits_for_the_last_old_node, 3),
     "E1": (e1_two_long_tails_meet_quickly, 3),
 }

@@ -42,6 +42,8 @@ MUTANTS = {
     "A7b": Mutant(
         "a restarted node takes the group of its snapshot, not of its log", mutants_raft.group_counts_when_applied
     ),
+    "A7c": Mutant("a change of the group is repeated after another one", mutants_calls.overtaken_changes_are_repeated),
+    "A7d": Mutant("a change counts that was sent before the last one", mutants_raft.changes_of_lagging_proposers),
     "A8": Mutant("votes are counted, not voters", mutants_raft.votes_not_voters),
     "A9": Mutant("a stale leader is not told, and waits 30 s", mutants_raft.stale_leaders_are_not_told),
     "A10": Mutant("no pre-vote", mutants_raft.no_pre_vote),
@@ -68,6 +70,7 @@ MUTANTS = {
     "C2b": Mutant("the ledger drops no duplicates", mutants_calls.repeats_take_effect_again),
     "C3": Mutant("ids begin again with each life", mutants_calls.ids_begin_again),
     "C5": Mutant("no deadlines", mutants_calls.no_deadlines),
+    "C6": Mutant("a call is proposed after its deadline", mutants_calls.deadlines_are_seen_after_proposing),
     "D2": Mutant("a command that is refused raises", mutants_calls.a_refusal_raises),
     "D6": Mutant("a command is proposed that a member does not know", mutants_calls.new_commands_are_proposed_at_once),
     "E1": Mutant("one entry back a round, once for each message", mutants_raft.one_entry_back_a_round),

@@ -71,3 +71,18 @@ def a_refusal_raises() -> None:
         return None if table is None else table.apply(command, context)
 
     LedgerMachine._command = command  # type: ignore[method-assign]
+
+
+def overtaken_changes_are_repeated() -> None:
+    group_commit.GroupCommit.regrouped = lambda self, group, now: None
+
+
+def deadlines_are_seen_after_proposing() -> None:
+    step, expire = Replica.step, group_commit.GroupCommit.expire
+    no_deadlines()
+
+    def late(self, wait_s):
+        step(self, wait_s)
+        expire(self.group, self._clock())
+
+    Replica.step = late

@@ -80,9 +80,14 @@ def changes_overlap() -> None:
     refusal = membership.refusal
 
     def hasty(change: Any, **known: Any) -> Any:
-        return refusal(change, **{**known, "change_in_log": False, "own_term_applied": True})
+        return refusal(change, **{**known, "change_in_log": False, "own_term_applied": True, "proposer_lags": False})
 
     membership.refusal = hasty  # type: ignore[assignment]
+
+
+def changes_of_lagging_proposers() -> None:
+    refusal = membership.refusal
+    membership.refusal = lambda change, **known: refusal(change, **{**known, "proposer_lags": False})
 
 
 def group_counts_when_applied() -> None:

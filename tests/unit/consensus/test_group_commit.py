@@ -253,6 +253,23 @@ def test_a_change_of_the_group_is_alone_in_its_entry_and_marked_as_one() -> None
     assert heads == [(b"\x00", 1), (b"\x02", 1), (b"\x00", 1)]
 
 
+@pytest.mark.parametrize("is_proposed", [False, True])
+def test_a_change_of_the_group_ends_when_another_comes_first_and_other_calls_go_on(is_proposed) -> None:
+    group, ends = GroupCommit(PROPOSER, session=1), Ends()
+    for name, wanted in (("same", ["a", "b"]), ("other", ["a", "c"])):
+        call = ends.call(name, alone=True)
+        call.command = lambda _, wanted=wanted: [Opcode.GROUP, ["a", "b", "c"], wanted]
+        group.add(call)
+    group.add(ends.call("3"))
+    if is_proposed:
+        group.propose(0.0, TIME_MS)
+
+    group.regrouped(("a", "b"), 0.1)
+
+    assert ends.seen == [("same", ["a", "b"]), ("other", OutcomeUnknown)]
+    assert [entry.commands for entry in proposed(group, 4.0)] == [[[Opcode.RESERVE, 1, 3]]]
+
+
 def test_answered_below_never_passes_an_entry_that_is_still_open() -> None:
     group, ends = GroupCommit(PROPOSER, session=1), Ends()
     entries = []

@@ -23,6 +23,7 @@ def why_not(asked: GroupChange, **changes: Any) -> str | None:
         "change_in_log": False,
         "own_term_applied": True,
         "known": False,
+        "proposer_lags": False,
         "leader": "a",
         "missing_entries": {"d": 0},
     }
@@ -40,6 +41,7 @@ def test_a_node_that_has_caught_up_is_added_and_a_member_removed() -> None:
         (change(), {"change_in_log": True}, "not applied yet"),
         (change(), {"own_term_applied": False}, "not applied yet"),
         (change(), {"known": True}, "made before"),
+        (change(), {"proposer_lags": True}, "had not applied the last change"),
         (change(), {"group": ("a", "b")}, "the group is a, b now"),
         (change(), {"missing_entries": {}}, "not connected"),
         (change(), {"missing_entries": {"d": 5_000}}, "caught up"),
