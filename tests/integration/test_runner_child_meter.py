@@ -1,4 +1,8 @@
-"""What a task is said to have cost, by real work in real runners. Bounds are wide: other processes share the machine."""
+"""What a task is said to have cost, by real work in real runners. Bounds are wide: other processes share the machine.
+
+A sleep ends at a fixed moment. A thread that loses its core on the way into it waits for a core during its sleep, and that counts in
+`run_queue_s` only. So a sleep is a lower bound of both waits together.
+"""
 
 from __future__ import annotations
 
@@ -41,19 +45,20 @@ def test_a_burner_uses_cpu_and_is_not_blocked(runner: Runner, name: str) -> None
 def test_a_sleeper_is_blocked_and_uses_no_cpu(runner: Runner) -> None:
     sample = cost(runner, "sleep", 0.2)
     assert sample.cpu_s < 0.02
-    assert 0.15 < sample.blocked_s <= sample.wall_s
+    assert 0.15 - sample.run_queue_s < sample.blocked_s <= sample.wall_s
     assert sample.wall_s >= 0.2
 
 
 def test_a_mixed_task_shows_both(runner: Runner) -> None:
     sample = cost(runner, "burn_then_sleep", 0.15)
     assert 0.15 <= sample.cpu_s < 0.2
-    assert 0.15 <= sample.blocked_s < 0.3
+    asleep_s = 0.15 - (sample.cpu_s - 0.15)  # the way into the sleep takes CPU too
+    assert asleep_s - sample.run_queue_s <= sample.blocked_s < 0.3
 
 
 def test_a_named_part_counts_as_io(runner: Runner) -> None:
     sample = cost(runner, "call_somebody", 0.1)
-    assert 0.1 <= sample.io_s < 0.18
+    assert 0.1 <= sample.io_s < 0.18 + sample.run_queue_s
     assert sample.wall_s >= 0.2
 
 
@@ -123,7 +128,9 @@ def test_a_coroutine_is_charged_for_its_steps_only(start_runner: Callable[..., R
 def test_a_step_that_waits_in_the_loop_is_as_long_as_it_waits(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner(Form.LOOP)
     sample = cost(runner, "wait_in_the_loop", 0.1)
-    assert sample.step_s >= 0.1
+    assert sample.wall_s >= 0.1
+    assert sample.step_s == pytest.approx(sample.wall_s - sample.run_queue_s, abs=1e-6)
+    assert sample.step_s > sample.cpu_s
     assert sample.cpu_s < 0.02
 
 

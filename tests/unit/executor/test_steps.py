@@ -39,11 +39,11 @@ class TornClocks(ThreadClocks):
         return super().since(begun)
 
     def _run_queue_s(self) -> float:
-        run_queue_s = super()._run_queue_s() + self._lost_s
+        run_queue_s = self._lost_s  # without real waits for a core, which may overlap a sleep
         if self._is_next_torn:
             self._is_next_torn = False
-            started_s = time.thread_time()  # what this thread really waits for a core meanwhile is known to the kernel
-            while (lost_s := time.thread_time() - started_s) < LOST_S:
+            started_s = time.perf_counter()
+            while (lost_s := time.perf_counter() - started_s) < LOST_S:
                 pass
             self._lost_s += lost_s
         return run_queue_s
