@@ -184,7 +184,8 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
 
 
 def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[Struck]:
-    """Carries out the plan. A fault that could not end in time leaves the next ones late, never two at once."""
+    """Carries out the plan. A fault that could not end in time leaves the next ones late, never two at once. One that left trouble
+    is the last: the next counts on a whole cluster, and could wipe the only copy of the ledger."""
     kinds = {kind.name: kind for kind in order.kinds()}
     began, faults = time.monotonic(), []
     for planned in order.plan():
@@ -203,6 +204,9 @@ def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[
             struck = _play_maintained(planned, kinds[planned.kind], names, site)
             may_lose = order.settings.acks == "1" and isinstance(kinds[planned.kind], FailOver)
             faults.append(replace(struck, may_lose=may_lose))
+            if struck.trouble:
+                tell(f"           no more faults: {struck.trouble}")
+                break
         except NothingToStrike as error:
             tell(f"           passed over: {error}")
     return faults + _ended_alone(site)

@@ -1,10 +1,14 @@
-"""Which nodes a chaos run starts again while it waits for its cluster."""
+"""Which nodes a chaos run starts again while it waits for its cluster, and when it strikes no more."""
 
 import time
 
 import pytest
 
+from quorate.cluster.chaos.plan import Maintenance
+from quorate.cluster.chaos.run import Order, _strike
 from quorate.cluster.chaos.site import Site
+from quorate.cluster.chaos.submitter import Submitter
+from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
@@ -24,6 +28,25 @@ def test_a_node_that_ends_late_of_its_lack_of_memory_is_started_again_and_no_oth
         site.start_excused()
         assert list(site.ended()) == ["node1"]
         assert site.await_whole(time.monotonic()) == ["node1 (no answer)"]
+    finally:
+        site.close()
+        cluster.down()
+
+
+def test_no_fault_follows_a_maintenance_that_left_another_group(kafka, topic_prefix, tmp_path):
+    """Seed 985417 went on with a group of one, and wiped its disk."""
+    orders = (Order(seed=seed, length_s=15.0, only=("kill a worker",)) for seed in range(100))
+    order = next(one for one in orders if one.plan()[0].maintenance is Maintenance.MEMBERS and len(one.plan()) > 1)
+    cluster = LocalCluster(tmp_path, 3, kafka=kafka, prefix=topic_prefix, workers=1)
+    cluster.up()
+    site = Site(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
+    try:
+        with Client(site.addresses, timeout_s=60) as client:
+            client.remove_member(site.peers[site.names[order.plan()[0].maintained - 1]])
+
+        [struck] = _strike(order, site, Submitter(site.addresses, None, tmp_path / "submits"), print)
+
+        assert "left the group" in struck.trouble
     finally:
         site.close()
         cluster.down()
