@@ -13,12 +13,12 @@ from quorate.cluster.engine.load.admission import LaneLoad
 from quorate.cluster.kafka.completed_records import CompletedRecords
 from quorate.cluster.kafka.lag import LagReader
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.kafka.topic_admin import RecordDeleter, keep_bytes, repair_topics
-from quorate.cluster.kafka.topic_partitions import add_partitions
+from quorate.cluster.kafka.topic_admin import RecordDeleter
 from quorate.cluster.node.other_nodes import OtherNodes
 from quorate.cluster.node.settled_records import SettledRecords
 from quorate.cluster.node.submits import Submits
-from quorate.cluster.values.errors import SettingsError, Unavailable
+from quorate.cluster.node.topic_upkeep import adjust_topics
+from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.records import PartitionId
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import (
@@ -26,12 +26,9 @@ from quorate.cluster.values.topics import (
     LANES,
     PARKED,
     QUEUES,
-    all_topics,
     delay_topics,
-    history_topic,
     parked_topic,
     task_topic,
-    task_topics,
     topics_by_group,
 )
 from quorate.cluster.watched_thread import WatchedThread
@@ -39,7 +36,6 @@ from quorate.consensus import KeyService
 
 LOOK_EVERY_S = 2.0
 STOP_S = 5.0
-HISTORY_S = 30 * 86_400.0  # what is older is deleted, however little there is
 
 _log = logging.getLogger(__name__)
 
@@ -81,10 +77,7 @@ class Backlog:
         return self._lag.committed
 
     def _run(self) -> None:
-        try:
-            self._repair_topics()
-        except (Unavailable, SettingsError) as error:
-            _log.warning("topics_not_looked_at why=%s", error)
+        adjust_topics(self._settings, lambda: len(self._keys.nodes()), self._thread.stopping)
         while not self._thread.stopping.is_set():
             try:
                 self._look(self._lag.read())
@@ -93,15 +86,6 @@ class Backlog:
             except Unavailable as error:
                 _log.debug("backlog_unknown why=%s", error)  # admission goes by what it saw last
             self._thread.stopping.wait(LOOK_EVERY_S)
-
-    def _repair_topics(self) -> None:
-        kafka, prefix = self._settings.kafka_access, self._settings.prefix
-        copies = repair_topics(kafka, all_topics(prefix))
-        if self._settings.history_mb:
-            keep_bytes(kafka, history_topic(prefix), self._settings.history_mb * 1_000_000, HISTORY_S)
-        if copies == 1 and self._settings.acks == "all":
-            _log.warning("acks_all_of_one_copy: a broker that is lost takes tasks with it; see docs/operate/nodes.md")
-        add_partitions(kafka, task_topics(prefix), nodes=len(self._keys.nodes()))
 
     def _look(self, records: Mapping[str, int]) -> None:
         """`records`: how many wait, by topic."""

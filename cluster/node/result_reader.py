@@ -174,6 +174,8 @@ class ResultReader:
             )
 
     def _run(self) -> None:
+        if self._patiently(self._ends.read) is None:  # the retention is tried once: Kafka has to be there
+            return
         reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
         if reason is not None:
             self._believes_floors = False  # Kafka may delete results before their time

@@ -44,9 +44,11 @@ def test_a_topic_that_would_delete_what_waits_is_repaired(kafka: str, topic_pref
     admin = AdminClient({"bootstrap.servers": kafka})
     for future in admin.create_topics([NewTopic(name, 1, 1, config=sized) for name in made]).values():
         future.result(20)
+    until(lambda: admin.list_topics(timeout=10).topics.keys() >= set(made), "the broker has heard of them")
     # When
     repair_topics(kafka, made)
     # Then
+    until(lambda: all(settings_of(kafka, name)["retention.ms"] != "60000" for name in made), "the broker has heard")
     for name in made:
         found = settings_of(kafka, name)
         assert (found["retention.bytes"], found["retention.ms"], found["cleanup.policy"]) == ("-1", "-1", "delete")
