@@ -20,7 +20,8 @@ from quorate.cluster.kafka.kafka_retry import MOVES
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
-ROUND_S = 0.5
+ROUND_S = 0.5  # a refusal is heard only between two rounds
+ROUND_MAX_S = 8.0  # and an answer that takes longer than its round is never heard, so they grow
 START_WITHIN_S = 60.0  # brokers, and their names, that come up beside the nodes
 FIRST_ROUND_S = 3.0
 RIGHTS_WITHIN_S = 3.0  # a coordinator that is moving; what it does not tell by then shows when groups are joined
@@ -102,15 +103,16 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
             f"Kafka's client cannot work with these properties: {why}; they come from --kafka-config, the table [kafka] "
             "and QUORATE_KAFKA_<PROPERTY>"
         ) from None
-    deadline, refused_before = time.monotonic() + timeout_s, False
+    deadline, refused_before, round_s = time.monotonic() + timeout_s, False, ROUND_S
     while True:
         try:
-            return admin, admin.list_topics(timeout=max(0.0, min(ROUND_S, deadline - time.monotonic())))
+            return admin, admin.list_topics(timeout=max(0.0, min(round_s, deadline - time.monotonic())))
         except KafkaException:
             admin.poll(0)
         if refusals.last is not None and refused_before:
             raise SettingsError(refusals.last)
         refused_before = refusals.last is not None
+        round_s = ROUND_S if refused_before else min(2 * round_s, ROUND_MAX_S)
         if time.monotonic() >= deadline:
             hint = f", and security.protocol, which is {access.protocol}" if refusals.hung_up else ""
             raise Unavailable(
@@ -132,7 +134,7 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
         return
-    admin, _ = connect(access, RIGHTS_WITHIN_S)
+    admin, _ = connect(access, ROUND_MAX_S)
     options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
     on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))
     on_groups = _rights(lambda: admin.describe_consumer_groups(list(groups), **options))

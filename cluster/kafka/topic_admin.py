@@ -36,6 +36,7 @@ COPIES_MAX = 3
 BROKERS_WITHIN_S = 15.0
 LEADERS_EVERY_S = 60.0
 LEADERS_S = 0.5  # to wait for Kafka's answer; what is not deleted now is deleted later
+LEADERS_MAX_S = 4.0  # where that was too short
 DELETED_S = 8.0
 AGAIN_S = 0.1
 SEGMENTS = 8
@@ -87,7 +88,7 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
             break
         time.sleep(AGAIN_S)
         with contextlib.suppress(KafkaException):
-            count = len(admin.list_topics(timeout=LEADERS_S).brokers)
+            count = len(admin.list_topics(timeout=LEADERS_MAX_S).brokers)
     return count
 
 
@@ -187,11 +188,11 @@ class RecordDeleter:
     def __init__(self, kafka: KafkaAccess | str) -> None:
         self._admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
         self._led: set[tuple[str, int]] = set()
-        self._look_at = 0.0
+        self._look_at, self._patience_s = 0.0, LEADERS_S
 
     def delete_below(self, offsets: Mapping[tuple[str, int], int]) -> None:
         """Of (topic, partition). Does not wait for it."""
-        if offsets and self.knows_leaders(offsets, LEADERS_S):
+        if offsets and self.knows_leaders(offsets, self._patience_s):
             with contextlib.suppress(KafkaException):
                 self.start(offsets, DELETED_S)
 
@@ -203,7 +204,7 @@ class RecordDeleter:
             try:
                 found = self._admin.list_topics(timeout=max(0.0, timeout_s)).topics
             except KafkaException:
-                self._led = set()
+                self._led, self._patience_s = set(), min(2 * self._patience_s, LEADERS_MAX_S)
                 return False
             self._led = {
                 (topic, number)

@@ -177,9 +177,7 @@ def test_what_a_group_has_committed_can_be_deleted_and_the_group_goes_on(kafka: 
     # When
     deleter, begins, deadline = RecordDeleter(kafka), TopicEnds(kafka, [topic]), time.monotonic() + 20
     while begins.begins(10)[place] != 40:
-        deleter.delete_below(
-            {place: lag.committed[place]}
-        )  # again: it asks Kafka for leaders for half a second at most
+        deleter.delete_below({place: lag.committed[place]})  # again: it asks Kafka for leaders only briefly
         assert time.monotonic() < deadline, "nothing was deleted"
         time.sleep(0.1)
     # Then
