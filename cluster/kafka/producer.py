@@ -17,6 +17,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 
 from quorate.cluster.kafka.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.partitioner import keys_together, partition_of
+from quorate.cluster.kafka.renewable_consumer import renewable
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
@@ -200,7 +201,7 @@ def group_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consum
     Round robin, because the library's cooperative-sticky balances only the count over all topics: nodes that joined one after
     another ended with whole topics, and one of three ran every task of normal priority. The price is that a rebalance revokes
     everything for a moment; the consumer drains first."""
-    return Consumer(KafkaAccess.of(kafka).client(_of_group(group, name)))
+    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(_of_group(group, name))))
 
 
 def delay_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consumer:
@@ -211,7 +212,7 @@ def delay_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consum
         "max.partition.fetch.bytes": DELAY_FETCH_BYTES,
         "fetch.wait.max.ms": DELAY_FETCH_WAIT_MS,
     }
-    return Consumer(KafkaAccess.of(kafka).client(own))
+    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(own)))
 
 
 def _of_group(group: str, name: str) -> dict[str, Any]:
