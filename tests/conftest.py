@@ -7,10 +7,8 @@ at the end; with QUORATE_REQUIRE_ALL=1 it fails them. $QUORATE_KAFKA names a run
 from __future__ import annotations
 
 import os
-import re
 import uuid
 from collections.abc import Iterator
-from concurrent.futures import wait
 from pathlib import Path
 
 import pytest
@@ -22,7 +20,6 @@ from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 _MISSING = "MISSING PART: "
-_OWN_KAFKA = pytest.StashKey[str]()
 SHARED_HEAP_MB = 1024  # the clusters of a whole run come and go in one broker, each with some 130 partitions
 
 settings.register_profile("dev", deadline=None, max_examples=50, print_blob=True)
@@ -52,8 +49,7 @@ def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     request.getfixturevalue("kafka_parts")
     shared = DevBroker(tmp_path_factory.mktemp("kafka"), heap_mb=SHARED_HEAP_MB)
     try:
-        request.config.stash[_OWN_KAFKA] = address = shared.start()
-        yield address
+        yield shared.start()
     finally:
         shared.stop()
 
@@ -76,21 +72,10 @@ def topic_prefix(request: pytest.FixtureRequest) -> Iterator[str]:
     prefix = f"t{uuid.uuid4().hex[:12]}"
     yield prefix
     if shared is not None:
-        _delete_topics(shared, prefix)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def no_topics_left(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Of clusters with such a prefix that the tests of a file share. Else thousands of partitions slow down the last files."""
-    yield
-    if (shared := request.config.stash.get(_OWN_KAFKA, None)) is not None:
-        _delete_topics(shared, "t[0-9a-f]{12}")
-
-
-def _delete_topics(kafka: str, pattern: str) -> None:
-    admin = AdminClient({"bootstrap.servers": kafka, "log_level": 0})
-    if topics := [topic for topic in admin.list_topics(timeout=30).topics if re.match(pattern, topic)]:
-        wait(admin.delete_topics(topics, operation_timeout=10).values(), 30)  # a client that is gone sends nothing
+        admin = AdminClient({"bootstrap.servers": shared, "log_level": 0})
+        topics = [topic for topic in admin.list_topics(timeout=10).topics if topic.startswith(prefix)]
+        if topics:
+            admin.delete_topics(topics, operation_timeout=10)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -21,7 +21,7 @@ HANDLERS = ("tests.integration.outbox_handlers",)
 @pytest.fixture(scope="package")
 def api(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[str]:
     """The address of the node."""
-    prefix = f"outbox{uuid.uuid4().hex[:12]}"  # not one that is deleted after each file
+    prefix = f"t{uuid.uuid4().hex[:12]}"
     cluster = LocalCluster(tmp_path_factory.mktemp("outbox") / "cluster", 1, HANDLERS, kafka=kafka, prefix=prefix)
     try:
         yield cluster.up()["nodes"][0]["api"]
