@@ -265,7 +265,7 @@ class MemoryTasks:
         del self._open[task.key]
 
     def _note(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
-        one = task.envelope
+        one, now_ms = task.envelope, self._now_ms()
         self.runs.append(
             EndedRun(
                 key=task.key,
@@ -274,7 +274,7 @@ class MemoryTasks:
                 state=state,
                 attempt=one.after + 1,
                 submitted_ms=one.submitted_ms,
-                ended_ms=self._now_ms(),
+                ended_ms=min(now_ms, again_ms or now_ms),  # the clock went on since the retry was planned
                 run_ms=round(1000 * task.run_s),
                 error=error.partition("\n")[0],
                 again_ms=again_ms,

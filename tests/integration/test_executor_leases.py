@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import psutil
 import pytest
 
 from quorate.executor import Form, Limits, Status
@@ -136,8 +137,15 @@ def test_what_is_taken_back_out_of_a_batch_is_returned_or_done(desk: Make, tmp_p
     calls = [(1, 2)] * 2_000 if handler == "add" else [()] * 2_000
     for seq in one.offer_many(handler, calls):
         one.outcome(seq)
-    seqs = one.offer_many(handler, calls)
-    one.executor.return_or_interrupt(seqs, kill_after_s=5.0)
+    runners = [psutil.Process(pid) for pid in one.pids()]
+    for runner in runners:
+        runner.suspend()  # else they may be through with all before this thread asks
+    try:
+        seqs = one.offer_many(handler, calls)
+        one.executor.return_or_interrupt(seqs, kill_after_s=5.0)
+    finally:
+        for runner in runners:
+            runner.resume()
     statuses = [one.outcome(seq).status for seq in seqs]
     assert set(statuses) <= {Status.DONE, Status.RETURNED, Status.CANCELLED}
     assert Status.RETURNED in statuses

@@ -212,7 +212,7 @@ def test_handlers_and_lanes_are_limited_and_paused(page: Page, shop: Shop) -> No
     page.get_by_role("row").filter(has_text="lane:io-long").get_by_role("button", name="Resume").click()
     page.get_by_role("row").filter(has_text="limited to 3").get_by_role("button", name="Clear").click()
     expect(page.get_by_role("button", name="Resume")).to_have_count(0)
-    assert shop.client.limits().numbers == ()
+    until(lambda: shop.client.limits().numbers == (), "the limit is cleared")
 
 
 def test_a_guarded_page_asks_for_a_token_once(browser: Browser) -> None:
