@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each says in its summary what happened and what to do; docs/operate/page.md explains the metrics.
+# Alert rules for Prometheus. Each says in its summary what happened and what to do; docs/operate/monitoring.md explains the metrics.
 groups:
   - name: quorate
     rules:

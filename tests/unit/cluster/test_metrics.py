@@ -141,7 +141,7 @@ def test_dashboard_and_rules_ask_for_metrics_that_there_are(file: str) -> None:
 def test_the_docs_name_each_metric() -> None:
     told = {
         re.sub(r"_(total|bucket|count|sum|info|created)$", "", name)
-        for name in named_in(PROJECT / "docs/operate/page.md")
+        for name in named_in(PROJECT / "docs/operate/monitoring.md")
     }
     there = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in scraped(lanes(left=1))}
     assert told == {name for name in there if name.startswith("quorate_")}
