@@ -1,8 +1,10 @@
-"""What programs can be written against, as data: names, arguments, commands, messages. Run at a release, it describes that release:
+"""Describes the public interface as data: names, arguments, commands, flags, gRPC messages, HTTP routes and metrics.
+
+Run it at a release to record that release:
 
     python -m tests.released.interface > tests/released/NUMBER.json
 
-`breaks` says what a later one does not keep.
+`breaks` lists the parts of a recorded interface that a later version does not keep.
 """
 
 from __future__ import annotations
@@ -12,7 +14,15 @@ import inspect
 import json
 import sys
 from importlib import import_module
+from pathlib import Path
 from typing import Any
+
+from quorate import NodeSettings
+from quorate.cluster.web.acts import ACTS
+from quorate.cluster.web.app import WebApp
+from quorate.cluster.web.lists import LISTS
+from quorate.cluster.web.page_access import PageAccess
+from tests.unit.cluster.sample_metrics import lanes, scraped
 
 MODULES = (
     "cluster",
@@ -25,6 +35,11 @@ MODULES = (
     "executor.checks",
     "executor.rpc",
     "executor.testing",
+    "quorate",
+    "quorate.celery",
+    "quorate.celery.exceptions",
+    "quorate.outbox",
+    "quorate.testing",
 )
 PLAIN = (type(None), bool, int, float, str, bytes, tuple)
 REQUIRED = "required"
@@ -38,6 +53,8 @@ def describe() -> dict[str, Any]:
         "messages": {
             name: _messages(import_module(name)) for name in ("cluster.rpc.quorate_pb2", "executor.rpc.workers_pb2")
         },
+        "routes": _routes(),
+        "metrics": _metrics(),
     }
 
 
@@ -136,6 +153,23 @@ def _messages(module: Any) -> dict[str, Any]:
     for name, service in module.DESCRIPTOR.services_by_name.items():
         found[name] = {call.name: f"{call.input_type.name} -> {call.output_type.name}" for call in service.methods}
     return found
+
+
+def _routes() -> dict[str, Any]:
+    """Return the methods of each path on the web port, and the names that /list and /act accept."""
+    settings = NodeSettings(listen="127.0.0.1:1", data_dir=Path("unused"))
+    routes = WebApp(settings, None, PageAccess((), is_local=True)).app._app.routes
+    paths = {route.path: dict.fromkeys(sorted(getattr(route, "methods", ["GET"])), "served") for route in routes}
+    return {"paths": paths, "lists": dict.fromkeys(LISTS, "served"), "acts": dict.fromkeys(ACTS, "served")}
+
+
+def _metrics() -> dict[str, Any]:
+    """Return the labels of each of Quorate's metrics."""
+    return {
+        name: dict.fromkeys(sorted(samples[0].labels), "label")
+        for name, samples in scraped(lanes(3)).items()
+        if name.startswith("quorate_")
+    }
 
 
 if __name__ == "__main__":

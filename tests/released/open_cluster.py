@@ -1,4 +1,4 @@
-"""Starts the cluster that a release has stored and prints, as JSON, what is found in it: `open_cluster.py DIRECTORY`.
+"""Starts the cluster that a release has stored and prints, as JSON, what is found in it: `open_cluster.py RELEASE DIRECTORY`.
 
 Run in a network namespace of its own, since a cluster remembers its ports.
 """
@@ -12,15 +12,18 @@ import socket
 import struct
 import subprocess
 import sys
+import time
+from collections import Counter
+from functools import partial
 from pathlib import Path
 
-from cluster import Client  # as programs of 0.1 did
+from cluster import Client, ResultGone  # as programs of 0.1 did
 
 SET_FLAGS, UP = 0x8914, 0x1  # SIOCSIFFLAGS, IFF_UP
 WITHIN_S = 120.0
 
 
-def main(directory: str) -> None:
+def main(release: str, directory: str) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, SET_FLAGS, struct.pack("16sh14x", b"lo", UP))
     root = Path(directory)
@@ -33,15 +36,17 @@ def main(directory: str) -> None:
     try:
         addresses = ",".join(node["api"] for node in json.loads(Path("here/cluster.json").read_text())["nodes"])
         with Client(addresses, timeout_s=WITHIN_S) as client:
-            print(json.dumps(look(client, made, notes)))
+            print(json.dumps({"0.1": look_at_0_1, "0.2": look_at_0_2}[release](client, made, notes)))
     finally:
         quorate("down")
 
 
-def look(client: Client, made: dict, notes: Path) -> dict:
-    def states(keys: list[int]) -> list[str]:
-        return sorted({status.state.value for status in client.statuses(keys)})
+def states_of(client: Client, keys: list[int]) -> list[str]:
+    return sorted({status.state.value for status in client.statuses(keys)})
 
+
+def look_at_0_1(client: Client, made: dict, notes: Path) -> dict:
+    states = partial(states_of, client)
     found = {name: states(made[name]) for name in ("done", "dead", "later")}
     found["doubted"] = states([made["doubted"]])
     found["unique value is known"] = client.submit("keep", 8, unique="order:42").key == made["unique"]
@@ -58,6 +63,40 @@ def look(client: Client, made: dict, notes: Path) -> dict:
     return found
 
 
+def look_at_0_2(client: Client, made: dict, notes: Path) -> dict:
+    states = partial(states_of, client)
+    overdue = [int(key) for key, due in made["due"].items() if due < time.time()]
+    ahead = [int(key) for key, due in made["due"].items() if due > time.time() + 600]
+    found = {name: states(made[name]) for name in ("done", "dead", "paused", "queued")}
+    try:
+        found["result"] = repr(client.result(made["done"][3]))
+    except ResultGone:
+        found["result"] = "gone"
+    found["unique value is known"] = client.submit("keep", 8, unique="order:42").key == made["unique"]
+    found["schedules"] = sorted(schedule.name for schedule in client.schedules.list())
+    limits = str(client.limits())
+    found["limits missing"] = [
+        subject for subject in ("handler:keep", "rate:later", "total:paused", "tenant:tenants") if subject not in limits
+    ]
+
+    for subject in ("handler:paused", "handler:former", "lane:io-long"):
+        client.resume(subject)
+    client.rename_handler("former", "successor")
+    waiting = [*made["paused"], *made["queued"], *made["former"], *made["tenants"], made["retrying_soon"], *overdue]
+    client.wait(waiting, WITHIN_S)
+    found["were waiting"] = states(waiting)
+    found["not delayed any more"] = [key for key in ahead if states([key]) != ["delayed"]]
+    found |= {name: states([made[name]]) for name in ("doubted", "retrying_late", "cancelled")}
+
+    runs = Counter(int(line.split()[1]) for line in notes.read_text().splitlines())
+    ran_before = {int(line.split()[1]) for line in notes.with_name("notes.txt").read_text().splitlines()}
+    found["never ran"] = [key for key in waiting if key not in runs and key not in ran_before]
+    found["ran twice"] = [key for key, count in runs.items() if count > 1]
+    must_not_run = [*made["done"], *made["tenants_done"], made["cancelled"], made["doubted"], *ahead]
+    found["ran and must not"] = [key for key in must_not_run if key in runs]
+    return found
+
+
 def quorate(*words: str) -> str:
     done = subprocess.run(["quorate", *words, "--dir", "here"], capture_output=True, text=True, check=False)
     if done.returncode:
@@ -66,4 +105,4 @@ def quorate(*words: str) -> str:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

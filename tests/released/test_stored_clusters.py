@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
 from datetime import date
 from pathlib import Path
 
@@ -17,32 +16,36 @@ import pytest
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
 HERE = Path(__file__).parent
-STORED_AT = Path("/tmp/quorate-capsule")  # a cluster remembers its paths
-DELAYED_UNTIL = date(2027, 12, 1)  # the 20 tasks "later", some days after this
+STORED_AT = {
+    "0.1": Path("/tmp/quorate-capsule"),
+    "0.2": Path("/tmp/quorate-capsule-2"),
+}  # clusters remember their paths
+DELAYED_UNTIL = date(2027, 12, 1)  # the stored delays, retries and results end some days after this
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
 
-@pytest.fixture
-def stored() -> Iterator[Path]:
-    """The whole directory of three nodes and their broker, cleanly ended by release 0.1."""
-    shutil.rmtree(STORED_AT, ignore_errors=True)
-    with tarfile.open(HERE / "0.1-cluster.tar.xz") as archive:
-        archive.extractall(STORED_AT.parent, filter="data")
-    yield STORED_AT
-    shutil.rmtree(STORED_AT, ignore_errors=True)
+def opened(release: str, stored_at: Path) -> dict:
+    """Unpack the three nodes and the broker that `release` stored, start them, and return what they contain."""
+    shutil.rmtree(stored_at, ignore_errors=True)
+    with tarfile.open(HERE / f"{release}-cluster.tar.xz") as archive:
+        archive.extractall(stored_at.parent, filter="data")
+    try:
+        done = subprocess.run(
+            [*NAMESPACE, sys.executable, str(HERE / "open_cluster.py"), release, str(stored_at)],
+            capture_output=True,
+            text=True,
+            check=False,
+            env={**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
+        )
+    finally:
+        shutil.rmtree(stored_at, ignore_errors=True)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
 
 
-def test_a_cluster_of_0_1_opens_whole(kafka_parts: None, stored: Path) -> None:
-    opened = subprocess.run(
-        [*NAMESPACE, sys.executable, str(HERE / "open_cluster.py"), str(stored)],
-        capture_output=True,
-        text=True,
-        check=False,
-        env={**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
-    )
-    assert opened.returncode == 0, opened.stderr
+def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
     is_due = date.today() >= DELAYED_UNTIL
-    assert json.loads(opened.stdout) == {
+    assert opened("0.1", STORED_AT["0.1"]) == {
         "done": ["done"],
         "dead": ["dead"],
         "later": ["done" if is_due else "delayed"],
@@ -53,4 +56,28 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None, stored: Path) -> None:
         "schedules": ["paused", "yearly"],
         "limits": ["handler:keep"],
         "runs": {"keep": 100, "paused": 50, "later": 20 if is_due else 0},
+    }
+
+
+def test_a_cluster_of_0_2_opens_whole(kafka_parts: None) -> None:
+    found = opened("0.2", STORED_AT["0.2"])
+    late_retry, result = found.pop("retrying_late"), found.pop("result")
+    if date.today() < DELAYED_UNTIL:
+        assert late_retry == ["retrying"]
+        assert result == repr({"n": 3, "text": "größe 📦", "data": b"\x00\x01"})
+    assert found == {
+        "done": ["done"],
+        "dead": ["dead"],
+        "paused": ["waiting"],
+        "queued": ["waiting"],
+        "unique value is known": True,
+        "schedules": ["paused", "yearly"],
+        "limits missing": [],
+        "were waiting": ["done"],
+        "not delayed any more": [],
+        "doubted": ["in doubt"],
+        "cancelled": ["cancelled"],
+        "never ran": [],
+        "ran twice": [],
+        "ran and must not": [],
     }
