@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
-from quorate.consensus import operations
+from quorate.consensus import arguments, operations
 from quorate.consensus.ledger.claim import Decision
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger_calls import LedgerCalls, aresult, result
@@ -48,10 +48,10 @@ class KeyCalls:
 
     def claim_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[ClaimAnswer]]:
         """(key, after): the right to run it. `after`: the attempt whose failure produced the record, 0 for its first."""
-        return self._all(operations.claim, pairs, timeout_s)
+        return self._all(operations.claim, arguments.pairs(pairs), timeout_s)
 
     def claim(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[ClaimAnswer]:
-        return self._ask_all(operations.claim, pairs, timeout_s)
+        return self._ask_all(operations.claim, arguments.pairs(pairs), timeout_s)
 
     async def aclaim(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[ClaimAnswer]:
         return await aresult(self.claim_future(pairs, timeout_s=timeout_s), timeout_s)
@@ -86,30 +86,30 @@ class KeyCalls:
 
     def release_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
         """(key, attempt) that was not run is free again. False: it was not this session's claim."""
-        return self._all(operations.release, pairs, timeout_s)
+        return self._all(operations.release, arguments.pairs(pairs), timeout_s)
 
     def release(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
-        return self._ask_all(operations.release, pairs, timeout_s)
+        return self._ask_all(operations.release, arguments.pairs(pairs), timeout_s)
 
     async def arelease(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
         return await aresult(self.release_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def fail_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
         """(key, attempt) ended in failure. Call it only when the retry record (after = attempt) is acknowledged."""
-        return self._all(operations.fail, pairs, timeout_s)
+        return self._all(operations.fail, arguments.pairs(pairs), timeout_s)
 
     def fail(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
-        return self._ask_all(operations.fail, pairs, timeout_s)
+        return self._ask_all(operations.fail, arguments.pairs(pairs), timeout_s)
 
     async def afail(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
         return await aresult(self.fail_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def doubt_future(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> Future[list[int]]:
         """Claims of this session whose check cannot tell wait for an operator -> those that were this session's."""
-        return self._all(lambda part: operations.doubt(part, why), keys, timeout_s)
+        return self._all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
 
     def doubt(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> list[int]:
-        return self._ask_all(lambda part: operations.doubt(part, why), keys, timeout_s)
+        return self._ask_all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
 
     async def adoubt(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> list[int]:
         return await aresult(self.doubt_future(keys, why, timeout_s=timeout_s), timeout_s)
@@ -118,10 +118,10 @@ class KeyCalls:
         self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S
     ) -> Future[list[int]]:
         """The operator's word on keys in doubt -> those that were in doubt."""
-        return self._all(lambda part: operations.resolve(part, decision), keys, timeout_s)
+        return self._all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
 
     def resolve(self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S) -> list[int]:
-        return self._ask_all(lambda part: operations.resolve(part, decision), keys, timeout_s)
+        return self._ask_all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
 
     async def aresolve(self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S) -> list[int]:
         return await aresult(self.resolve_future(keys, decision, timeout_s=timeout_s), timeout_s)
@@ -158,10 +158,10 @@ class KeyCalls:
 
     def cancel_future(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> Future[list[CancelAnswer]]:
         """Keys that are not claimed become executed, with outcome cancelled."""
-        return self._all(operations.cancel, keys, timeout_s)
+        return self._all(operations.cancel, arguments.keys(keys), timeout_s)
 
     def cancel(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> list[CancelAnswer]:
-        return self._ask_all(operations.cancel, keys, timeout_s)
+        return self._ask_all(operations.cancel, arguments.keys(keys), timeout_s)
 
     async def acancel(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> list[CancelAnswer]:
         return await aresult(self.cancel_future(keys, timeout_s=timeout_s), timeout_s)
@@ -236,8 +236,8 @@ class KeyCalls:
 def _execute_parts(
     keys: Sequence[int] | Sequence[Pair], outcome: Outcome | str
 ) -> list[Operation[list[ExecuteAnswer]]]:
-    cut: list[Any] = _cut(keys)  # a slice of either kind is of that kind
-    return [operations.execute(part, outcome) for part in cut]
+    ended = arguments.member("outcome", Outcome, outcome)
+    return [operations.execute(part, ended) for part in _cut(arguments.keys_or_pairs(keys))]
 
 
 def _cut(keys: Sequence[Key]) -> list[Sequence[Key]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
+from quorate.consensus import arguments
 from quorate.consensus.errors import Refused
 from quorate.consensus.ledger.bindings import Binding
 from quorate.consensus.ledger.claim import Claim, Doubt
@@ -33,16 +34,17 @@ class KeyReads:
         return self._raft
 
     def executed(self, keys: Sequence[int]) -> list[bool]:
+        keys = arguments.keys(keys)
         found = self._started().ledger.executed.found(keys)
         return [key in found for key in keys] if found else [False] * len(keys)
 
     def outcome(self, key: int) -> Outcome | None:
         """None: not executed."""
-        return self._started().ledger.executed.outcome(key)
+        return self._started().ledger.executed.outcome(arguments.integer("key", key))
 
     def tally(self, keys: Sequence[range]) -> tuple[dict[Outcome, int], list[int]]:
         """How many of these keys ended how, and those that did not: for a hundred thousand a few milliseconds. Ranges rising, apart."""
-        return self._started().ledger.executed.tally([bound for part in keys for bound in (part.start, part.stop)])
+        return self._started().ledger.executed.tally(arguments.bounds(keys))
 
     def high_water(self) -> int:
         """Every key below was handed out at some time, as far as the local replica knows."""
@@ -50,7 +52,7 @@ class KeyReads:
 
     def shares(self, name: str) -> Mapping[int, Share]:
         """How much of this total each open session holds, and could use."""
-        return self._started().ledger.shares.of(name)
+        return self._started().ledger.shares.of(arguments.text("name", name))
 
     def sessions(self) -> list[SessionView]:
         return [
@@ -62,7 +64,7 @@ class KeyReads:
 
     def claims_of(self, session: int) -> list[Claim]:
         """What stands claimed under this session, open or closed. Looks through all claims."""
-        return self._started().ledger.claims.of(session)
+        return self._started().ledger.claims.of(arguments.integer("session", session))
 
     def recoverable(self) -> list[Claim]:
         """Claims of closed sessions: a node that claims such a key is answered *recover*. Those in doubt wait for an operator."""
@@ -83,11 +85,11 @@ class KeyReads:
 
     def claims(self, keys: Sequence[int]) -> list[Claim | None]:
         """`claim_of` each. None: it was not claimed when this was called, or is executed by now."""
-        return self._started().ledger.claims.read(keys)
+        return self._started().ledger.claims.read(arguments.keys(keys))
 
     def claims_among(self, keys: Sequence[int]) -> list[Claim]:
         """The entries that there are of these; cheap when there are few entries, however many keys."""
-        claims = self._started().ledger.claims
+        claims, keys = self._started().ledger.claims, arguments.keys(keys)
         if len(claims) < len(keys) // 4:
             wanted = set(keys)
             return [claim for claim in claims.all() if claim.key in wanted]
@@ -95,7 +97,7 @@ class KeyReads:
 
     def binding(self, value: str) -> Binding | None:
         """Also one that is over, for a while."""
-        return self._started().ledger.bindings.get(value)
+        return self._started().ledger.bindings.get(arguments.text("value", value))
 
     def double_effects(self) -> list[DoubleEffect]:
         """The newest possible ones, the oldest first; `statistics` counts all."""
@@ -125,6 +127,8 @@ class KeyReads:
 
     def broadcast_status(self, status: bytes) -> None:
         """Sent to every peer about once a second, outside the log. Refused above 512 KiB."""
+        if not isinstance(status, (bytes, bytearray, memoryview)):
+            arguments.reject("status", "bytes", status)
         if len(status) > STATUS_BYTES_MAX:
             raise Refused(f"a status of {len(status)} bytes is too long to be broadcast: {STATUS_BYTES_MAX} at most")
         self._started().replica.status = status

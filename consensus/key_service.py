@@ -16,9 +16,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO
 
-from quorate.consensus import operations
+from quorate.consensus import arguments, operations
 from quorate.consensus.config import LedgerConfig
-from quorate.consensus.errors import ConsensusError, NoQuorum, OutcomeUnknown, Refused
+from quorate.consensus.errors import ConsensusError, InvalidArgument, NoQuorum, OutcomeUnknown, Refused
 from quorate.consensus.key_calls import TIMEOUT_S, KeyCalls
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
@@ -66,10 +66,14 @@ class KeyService(KeyCalls, KeyReads):
         tables: Sequence[Table] = (),
         on_failure: Callable[[BaseException], None] = lambda _error: None,
     ) -> None:
-        self._listen, self._peers = listen, [peer for peer in peers if peer != listen]
+        self._listen = arguments.text("listen", listen)
+        self._peers = [
+            arguments.text("each peer", peer) for peer in arguments.sequence("peers", peers) if peer != listen
+        ]
         self._directory, self._cluster = Path(data_dir), cluster
         self._config = LedgerConfig(snapshot_every_s=snapshot_every_s, lease_s=lease_s)
-        self._sync, self._tls, self._insecure, self._joining = sync, tls, insecure, joining
+        self._sync = arguments.member("sync", SyncMode, sync)
+        self._tls, self._insecure, self._joining = tls, insecure, joining
         self._tables, self._on_failure, self._bind = tables, on_failure, bind
         self._wakeups = WakeupChains()
         self._calls = LedgerCalls(self._send, self._wakeups)
@@ -80,6 +84,8 @@ class KeyService(KeyCalls, KeyReads):
         """Once: returns at once, with or without a majority. Raises `PortInUse`, `DataDirectoryError`, `CertificateError`, `Refused`."""
         if self._raft is not None:  # its `tables` hold what the first life has put there
             raise Refused(f"the key service of {self._listen} was started before: make another one")
+        for address in (self._listen, *self._peers):
+            _check_address(address, "cannot start the key service")
         if self._tls is None and not self._insecure:
             for address in (self._listen, *self._peers, self._bind or self._listen):
                 _check_loopback(address)
@@ -106,7 +112,7 @@ class KeyService(KeyCalls, KeyReads):
     def wait_ready(self, timeout_s: float = 30.0) -> None:
         """Until the ledger has opened a session for this node. Raises `NoQuorum`."""
         raft = self._started()
-        if not raft.has_session.wait(timeout_s):
+        if not raft.has_session.wait(arguments.timeout(timeout_s)):
             if raft.failure is not None:
                 raise ConsensusError(f"the ledger of {self._listen} stopped: {raft.failure}")
             raise NoQuorum(f"{self._listen} found no majority of its group within {timeout_s:g} s: start its peers")
@@ -151,12 +157,12 @@ class KeyService(KeyCalls, KeyReads):
         """From the local replica, which may lag; `linearizable` passes a barrier first, and may raise as one."""
         if linearizable:
             self.barrier(timeout_s=timeout_s)
-        return key in self._started().ledger.executed
+        return arguments.integer("key", key) in self._started().ledger.executed
 
     async def ais_executed(self, key: int, *, linearizable: bool = False, timeout_s: float = TIMEOUT_S) -> bool:
         if linearizable:
             await self.abarrier(timeout_s=timeout_s)
-        return key in self._started().ledger.executed
+        return arguments.integer("key", key) in self._started().ledger.executed
 
     def add_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
         """-> the new group. `OutcomeUnknown` also when another change comes between: ask again."""
@@ -167,25 +173,25 @@ class KeyService(KeyCalls, KeyReads):
 
     def remove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
         """-> the new group. The node may be down; one that leaves should be stopped afterwards."""
-        return self._change(lambda group: group - {node}, timeout_s)
+        return self._change(_removing(node), timeout_s)
 
     async def aremove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        return await self._achange(lambda group: group - {node}, timeout_s)
+        return await self._achange(_removing(node), timeout_s)
 
     def hand_over(self, successor: str, *, timeout_s: float = HAND_OVER_S) -> bool:
         """If this node leads, the member `successor` is to lead from now on. False: this node still leads when the time is over, as that
         one lacks entries or is not there."""
-        return self._started().hand_over(successor, timeout_s)
+        return self._started().hand_over(arguments.text("successor", successor), arguments.timeout(timeout_s))
 
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
-        deadline = time.monotonic() + timeout_s
+        deadline = time.monotonic() + arguments.timeout(timeout_s)
         with _before_any_change():
             self.barrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return result(self._start_change(edit, left_s), left_s)
 
     async def _achange(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
-        deadline = time.monotonic() + timeout_s
+        deadline = time.monotonic() + arguments.timeout(timeout_s)
         with _before_any_change():
             await self.abarrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
@@ -206,11 +212,20 @@ class KeyService(KeyCalls, KeyReads):
 
 
 def _adding(node: str) -> GroupEdit:
-    try:
-        split_address(node)
-    except ValueError as error:
-        raise Refused(f"{node!r} cannot be added to the group: {error}") from None
+    _check_address(arguments.text("node", node), f"{node!r} cannot be added to the group")
     return lambda group: group | {node}
+
+
+def _removing(node: str) -> GroupEdit:
+    arguments.text("node", node)
+    return lambda group: group - {node}
+
+
+def _check_address(address: str, failure: str) -> None:
+    try:
+        split_address(address)
+    except ValueError as error:
+        raise InvalidArgument(f"{failure}: {error}") from None
 
 
 @contextmanager

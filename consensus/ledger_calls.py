@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
+from quorate.consensus import arguments
 from quorate.consensus.errors import ConsensusError, OutcomeUnknown, Refused
 from quorate.consensus.operations import Operation
 from quorate.consensus.replica.group_commit import Call
@@ -41,7 +42,7 @@ class LedgerCalls:
 
     def ask(self, operation: Operation[Answer], timeout_s: float) -> Answer:
         """`start` and wait, for a tenth of the cost: no future, and the answer is read on the caller's thread."""
-        waiter = Waiter()
+        waiter, timeout_s = Waiter(), arguments.timeout(timeout_s)
 
         def end(raw: Any, error: ConsensusError | None) -> None:
             waiter.answer, waiter.error = raw, error
@@ -80,7 +81,7 @@ class LedgerCalls:
             else:
                 future.set_result(answer)
 
-        self._send(self._call(operation, end, timeout_s), call_id)
+        self._send(self._call(operation, end, arguments.timeout(timeout_s)), call_id)
         return future
 
     @staticmethod
@@ -184,13 +185,13 @@ class LedgerCalls:
 def result(future: Future[Answer], timeout_s: float) -> Answer:
     """The Raft thread ends each call by its deadline; a second later it is taken for stalled, say by a slow disk."""
     try:
-        return future.result(timeout_s + STALLED_AFTER_S)
+        return future.result(arguments.timeout(timeout_s) + STALLED_AFTER_S)
     except TimeoutError as error:
         raise OutcomeUnknown(STALLED) from error
 
 
 async def aresult(future: Future[Answer], timeout_s: float) -> Answer:
     try:
-        return await asyncio.wait_for(asyncio.wrap_future(future), timeout_s + STALLED_AFTER_S)
+        return await asyncio.wait_for(asyncio.wrap_future(future), arguments.timeout(timeout_s) + STALLED_AFTER_S)
     except TimeoutError as error:
         raise OutcomeUnknown(STALLED) from error

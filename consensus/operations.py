@@ -14,12 +14,16 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgpack
 
+from quorate.consensus import arguments
+from quorate.consensus.errors import InvalidArgument
 from quorate.consensus.ledger.bindings import VALUE_CHARACTERS_MAX
+from quorate.consensus.ledger.blocks import RESERVE_KEYS_MAX
 from quorate.consensus.ledger.claim import ClaimKind, Decision
 from quorate.consensus.ledger.claims import WHY_CHARACTERS_MAX
 from quorate.consensus.ledger.commands import FIRST_FOREIGN_OPCODE, Opcode, decode_runs, encode_pairs, encode_runs
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import CancelKind
+from quorate.consensus.ledger.shares import NAME_CHARACTERS_MAX, TOTAL_MAX
 from quorate.consensus.replica.command_batch import MergeableCommand
 
 Answer = TypeVar("Answer")
@@ -101,10 +105,12 @@ def flush() -> Operation[None]:
 
 def close_session(number: int) -> Operation[None]:
     """Of another node that has surely ended. Claims under it may be taken over from then on."""
+    arguments.bounded("the session number", number)
     return Operation(command=lambda _: [Opcode.CLOSE_SESSION, number], read=lambda _: None)
 
 
 def reserve(count: int) -> Operation[range]:
+    arguments.bounded("count", count, 1, RESERVE_KEYS_MAX)
     return Operation(
         command=lambda session: [Opcode.RESERVE, session, count],
         read=lambda first: range(first, first + count),
@@ -159,7 +165,7 @@ def execute(
     keys: Sequence[int] | Sequence[Pair], outcome: Outcome | str = Outcome.DONE
 ) -> Operation[list[ExecuteAnswer]]:
     """Keys, or (key, attempt) for those that were claimed. An unknown outcome is a `ValueError`."""
-    ended = str(Outcome(outcome))
+    ended = str(arguments.member("outcome", Outcome, outcome))
     if keys and isinstance(keys[0], tuple):
         pairs: Sequence[Pair] = keys  # type: ignore[assignment]
         opcode, flat, plain = Opcode.EXECUTE_CLAIMED, _pairs(pairs), [key for key, _ in pairs]
@@ -180,7 +186,7 @@ def execute(
 def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
     """-> those now in doubt: claims of this session. A longer `why` is cut."""
     flat = _runs(keys)
-    short = _text(why)[:WHY_CHARACTERS_MAX]
+    short = arguments.text("why", why)[:WHY_CHARACTERS_MAX]
     return Operation(
         command=lambda session: [Opcode.DOUBT, session, short, flat],
         read=_listed,
@@ -191,13 +197,15 @@ def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
 
 def resolve(keys: Iterable[int], decision: Decision) -> Operation[list[int]]:
     """An operator's word on keys in doubt -> those that were."""
-    flat = _runs(keys)
+    flat, decision = _runs(keys), arguments.member("decision", Decision, decision)
     return Operation(command=lambda _: [Opcode.RESOLVE, decision, flat], read=_listed, size_bytes=_size_bytes(flat))
 
 
 def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
     """The first key to claim `value` wins it until `until_ms`, and until it is executed."""
     _check_value(value)
+    arguments.bounded("key", key)
+    arguments.bounded("until_ms", until_ms)
     return Operation(
         command=lambda _: [Opcode.BIND, value, key, until_ms],
         read=lambda raw: BindAnswer(key=raw[0], confirmed=raw[1]),
@@ -208,6 +216,7 @@ def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
 def confirm(value: str, key: int) -> Operation[bool]:
     """The broker has acknowledged the record of `key`. False: the binding is over, or another key has it."""
     _check_value(value)
+    arguments.bounded("key", key)
     return Operation(
         command=lambda _: [Opcode.CONFIRM, value, key], read=bool, size_bytes=COMMAND_BYTES + 4 * len(value)
     )
@@ -239,27 +248,40 @@ def cancel(keys: Sequence[int]) -> Operation[list[CancelAnswer]]:
 
 def share(rows: Sequence[ShareRow]) -> Operation[list[int]]:
     """Of each total as much as is asked for, or what is free of it -> what this session holds."""
-    plain = [list(row) for row in rows]
+    plain = [_share_row(row) for row in arguments.sequence("rows", rows)]
     return Operation(
         command=lambda session: [Opcode.SHARE, session, plain],
         read=list,
-        size_bytes=COMMAND_BYTES + sum(40 + 4 * len(row.name) for row in rows),
+        size_bytes=COMMAND_BYTES + sum(40 + 4 * len(name) for name, *_ in plain),
         needs_session=True,
         opcode=Opcode.SHARE,
     )
 
 
+def _share_row(row: ShareRow) -> list[Any]:
+    if not isinstance(row, (tuple, list)) or len(row) != len(ShareRow._fields):
+        arguments.reject("each row", "a ShareRow(name, total, hold, wanted)", row)
+    if not 0 < len(arguments.text("name", row[0])) <= NAME_CHARACTERS_MAX:
+        arguments.reject("name", f"1 to {NAME_CHARACTERS_MAX} characters long", row[0])
+    for name, amount in zip(ShareRow._fields[1:], row[1:], strict=True):
+        arguments.bounded(name, amount, 0, TOTAL_MAX)
+    return list(row)
+
+
 def command(fields: Sequence[Any]) -> Operation[Any]:
     """A command of a table that another package has brought, `[opcode, ...]` in plain msgpack data -> the answer of that table."""
+    fields = arguments.sequence("fields", fields)
     if not fields or type(fields[0]) is not int or fields[0] < FIRST_FOREIGN_OPCODE:
-        raise ValueError(f"a command for a table of your own begins with its opcode, {FIRST_FOREIGN_OPCODE} or above")
+        arguments.reject("fields", f"a list that begins with its opcode, {FIRST_FOREIGN_OPCODE} or above", fields)
     try:
         packed = msgpack.packb(list(fields))
-    except (TypeError, OverflowError) as error:
-        raise ValueError(f"a command must be plain msgpack data: {error}") from None
+        plain = msgpack.unpackb(packed, strict_map_key=False)  # the caller may go on changing what it gave
+    except (TypeError, ValueError, OverflowError) as error:
+        raise InvalidArgument(f"a command must be plain msgpack data: {error}") from None
     if len(packed) > FOREIGN_BYTES_MAX:
-        raise ValueError(f"a command of {len(packed)} bytes: cut it into {FOREIGN_BYTES_MAX} at a time")
-    plain = msgpack.unpackb(packed, strict_map_key=False)  # the caller may go on changing what it gave
+        raise InvalidArgument(
+            f"the command has {len(packed)} bytes, over the limit of {FOREIGN_BYTES_MAX}: split it into several"
+        )
     return Operation(command=lambda _: plain, read=lambda raw: raw, size_bytes=COMMAND_BYTES + len(packed))
 
 
@@ -267,7 +289,7 @@ def change_group(before: Iterable[str], after: Iterable[str]) -> Operation[tuple
     """One node more or one less. The leader refuses it unless the group is `before`."""
     old, new = sorted(set(before)), sorted(set(after))
     if not new:
-        raise ValueError("the last node of a group cannot be removed: stop it instead")
+        raise InvalidArgument("the last node of a group cannot be removed: stop it instead")
     return Operation(
         command=lambda _: [Opcode.GROUP, old, new],
         read=tuple,
@@ -290,16 +312,20 @@ def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, stride: int) -> Mergeab
 
 
 def _pairs(pairs: Sequence[Pair]) -> list[int]:
-    flat = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
+    try:
+        flat = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
+    except ValueError as error:
+        raise InvalidArgument(str(error)) from None
     _check_count(len(flat) // 2, flat)
     return flat
 
 
 def _check_count(count: int, flat: list[int]) -> None:
     if count > OPERATION_KEYS_MAX:
-        raise ValueError(f"{count} keys in one operation: cut them into {OPERATION_KEYS_MAX} at a time")
-    if flat and not (min(flat) >= 0 and max(flat) < 2**63):
-        raise ValueError("a key or an attempt below zero, or of more than 63 bits")
+        raise InvalidArgument(f"too many keys in one operation ({count}): send at most {OPERATION_KEYS_MAX} at a time")
+    if flat:
+        arguments.bounded("each key and attempt", min(flat))
+        arguments.bounded("each key and attempt", max(flat))
 
 
 def _size_bytes(flat: list[int]) -> int:
@@ -309,13 +335,8 @@ def _size_bytes(flat: list[int]) -> int:
 
 
 def _check_value(value: str) -> None:
-    if len(_text(value)) > VALUE_CHARACTERS_MAX:
-        raise ValueError(f"a unique value has {len(value)} characters: shorten it to {VALUE_CHARACTERS_MAX}")
-
-
-def _text(text: str) -> str:
-    text.encode()  # raises UnicodeEncodeError, a ValueError, here and not on the ledger's thread
-    return text
+    if len(arguments.text("value", value)) > VALUE_CHARACTERS_MAX:
+        raise InvalidArgument(f"the value has {len(value)} characters: shorten it to at most {VALUE_CHARACTERS_MAX}")
 
 
 def _in_order(keys: list[int] | Sequence[int], answers: list[Answer]) -> list[Answer]:

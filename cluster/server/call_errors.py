@@ -11,6 +11,7 @@ import grpc
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.addresses import parse_addresses
 from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
+from quorate.consensus import ConsensusError, InvalidArgument
 
 CALL_S = 10.0  # when the caller gives no deadline
 CALL_MAX_S = 60.0  # a node works no longer for one call, whatever the caller says
@@ -90,8 +91,10 @@ def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
     except Exhausted as error:
         code, sentence = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
         context.set_trailing_metadata(((wire.RETRY_AFTER, f"{error.retry_after_s:.3f}"),))
-    except Refused as error:
-        code, sentence = grpc.StatusCode.INVALID_ARGUMENT, str(error)
+    except (Refused, ConsensusError) as error:
+        # The ledger also refuses when it has no quorum, is overloaded or is stopping: the client must try another node.
+        is_temporary = isinstance(error, ConsensusError) and not isinstance(error, InvalidArgument)
+        code, sentence = grpc.StatusCode.UNAVAILABLE if is_temporary else grpc.StatusCode.INVALID_ARGUMENT, str(error)
     except Exception as error:
         _log.exception("api_call_failed")
         code, sentence = grpc.StatusCode.INTERNAL, f"the node failed: {type(error).__name__}: {error}"

@@ -3,19 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from quorate.errors import QuorateError as QuorateError
+from quorate.errors import Refused as Refused
 from quorate.executor.retries import stored_name
-
-if TYPE_CHECKING:
-    from quorate.cluster.values.task import Submitted
-
-
-class QuorateError(Exception):
-    """Root of all errors that `cluster` raises on purpose. The text is one sentence for people. `answers`: when a submit of many raised it,
-    what became of each task; those without an `error` are stored."""
-
-    answers: Sequence[Submitted] = ()
 
 
 class Unavailable(QuorateError):
@@ -35,10 +26,6 @@ class Exhausted(QuorateError):
     def __init__(self, sentence: str, *, retry_after_s: float) -> None:
         super().__init__(sentence)
         self.retry_after_s = retry_after_s
-
-
-class Refused(QuorateError):
-    """The request itself is wrong (unknown handler, arguments, size): repeating it unchanged is useless."""
 
 
 class SettingsError(QuorateError):

@@ -20,6 +20,8 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from quorate.errors import Refused
+
 VERSION = 2
 ENTRY_BYTES_MAX = 60_000  # below the library's batch of 64 KiB: larger entries would travel in pieces
 ATTEMPT_MAX = (1 << 31) - 1  # attempts are packed in 32 bits
@@ -71,7 +73,7 @@ class Origin:
     time_ms: int
 
 
-class CommandRefused(Exception):
+class CommandRefused(Refused):
     """Raised by a table *before* it changes anything; the machine turns it into an answer."""
 
 
@@ -139,7 +141,9 @@ def encode_pairs(pairs: Iterable[tuple[int, int]]) -> list[int]:
     if 0 in gaps[1:]:
         distinct = set(rows)
         if len(distinct) == len(rows):
-            raise ValueError(f"key {keys[gaps.index(0, 1)]} stands twice in one call, with different numbers")
+            raise ValueError(
+                f"key {keys[gaps.index(0, 1)]} appears twice in one call with different attempts: pass it once"
+            )
         return encode_pairs(distinct)
     flat = [0] * (2 * len(rows))
     flat[::2], flat[1::2] = gaps, numbers

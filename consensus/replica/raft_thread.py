@@ -12,6 +12,7 @@ import queue
 import random
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -61,6 +62,7 @@ class RaftThread:
         self.failure: BaseException | None = None
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
+        self._held: deque[Call] = deque()  # until every member has reported its version
         self._woken = False
         self._ended = ""  # how, once the thread has ended
         self._stopping = threading.Event()
@@ -115,7 +117,7 @@ class RaftThread:
         queue is full."""
         if self.failure is not None or self._stopping.is_set():
             call.fail(Refused(f"the key service of {self.node} is not running"))
-        elif self._calls.qsize() >= CALLS_MAX:
+        elif self._calls.qsize() + len(self._held) >= CALLS_MAX:
             call.fail(Refused(f"{CALLS_MAX} calls already wait for the ledger: slow down and try again"))
         else:
             self._calls.put((call, call_id))
@@ -170,16 +172,32 @@ class RaftThread:
         self._woken = False
         while not self._calls.empty():
             call, call_id = self._calls.get_nowait()
-            if call_id is None:
-                self.replica.add(call)
-            else:
+            if call_id is not None:
                 self.replica.repeat(call_id, call)
+            elif call.opcode:
+                self._held.append(call)
+            else:
+                self.replica.add(call)
+        if self._held:
+            wait_s = self._release_held(wait_s)
         self.replica.step(0.0 if not self._calls.empty() else wait_s)
         if (self.replica.session is not None) != self.has_session.is_set():
             if self.replica.session is not None:
                 self.has_session.set()
             else:
                 self.has_session.clear()
+
+    def _release_held(self, wait_s: float) -> float:
+        """Pass on the calls that can be decided or have expired, in order. Return how long the thread may wait."""
+        now = time.monotonic()
+        for _ in range(len(self._held)):
+            call = self._held.popleft()
+            if call.deadline > now and self.replica.awaits_versions(call):
+                self._held.append(call)
+                wait_s = min(wait_s, call.deadline - now)
+            else:
+                self.replica.add(call)
+        return wait_s
 
     def _refuse_waiting(self) -> None:
         with contextlib.suppress(queue.Empty):
@@ -191,5 +209,7 @@ class RaftThread:
         reason = f"the key service of {self.node} has {how}"
         self._ended = reason
         self._refuse_waiting()
+        while self._held:
+            self._held.popleft().fail(Refused(reason))
         self.replica.group.end_all(reason)
         self._wakeups.close()

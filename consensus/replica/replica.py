@@ -90,6 +90,10 @@ class Replica:
         else:
             call.fail(why)
 
+    def awaits_versions(self, call: Call) -> bool:
+        """Return whether `add` would fail the call only because a member has not reported its version yet."""
+        return call.opcode > KNOWN_TO_ALL and isinstance(self._unknown_to(call.opcode), NoQuorum)
+
     def repeat(self, call_id: str, call: Call) -> None:
         self.group.repeat(call_id, call, self._clock())
 
@@ -166,10 +170,12 @@ class Replica:
         silent = [member for member in members if member not in known]
         older = [member for member in members if known.get(member, opcode) < opcode]
         if older:
-            return Refused(f"the version of {', '.join(older)} does not know this command: update it first")
+            return Refused(f"{', '.join(older)} runs a version that does not support this command: upgrade it first")
         if silent or not members:
             who = ", ".join(silent) or "the group"
-            return NoQuorum(f"{who} has not told its version yet, and all members must know this command: start it")
+            return NoQuorum(
+                f"{who} did not report a version in time, and every member must support this command: start all members"
+            )
         return None
 
     def _load(self, snapshot: Snapshot) -> None:

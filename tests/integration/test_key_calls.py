@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+import quorate
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus import (
     BindAnswer,
@@ -21,9 +23,12 @@ from quorate.consensus import (
     Decision,
     ExecuteAnswer,
     KeyService,
+    NoQuorum,
     Outcome,
     OutcomeUnknown,
     Refused,
+    ShareRow,
+    SingleLedger,
 )
 from quorate.consensus.key_reads import STATUS_BYTES_MAX
 
@@ -186,3 +191,96 @@ def test_a_status_that_no_frame_could_carry_is_refused_and_the_service_goes_on(s
     with pytest.raises(Refused, match="too long"):
         service.broadcast_status(bytes(STATUS_BYTES_MAX + 1))
     service.barrier()
+
+
+def test_share_and_unbind_wait_for_members_that_have_just_started(tmp_path: Path) -> None:
+    addresses = free_addresses(3)
+    members = [KeyService(one, addresses, tmp_path / str(number)) for number, one in enumerate(addresses)]
+    with ExitStack() as stack:
+        for member in members:
+            stack.callback(member.stop)
+        members[0].start()
+        shared = members[0].share_future([ShareRow("crm", total=5, hold=2, wanted=2)], timeout_s=60)
+        unbound = members[0].unbind_future("order:42", timeout_s=60)
+        with pytest.raises(NoQuorum, match=f"{addresses[1]}.* not report"):
+            members[0].share([], timeout_s=0.05)
+        for member in members[1:]:
+            member.start()
+        assert shared.result(60) == [2]
+        assert unbound.result(60).is_free
+
+
+def test_a_call_that_waits_for_members_is_refused_when_the_service_stops(tmp_path: Path) -> None:
+    addresses = free_addresses(3)
+    alone = KeyService(addresses[0], addresses, tmp_path)
+    alone.start()
+    shared = alone.share_future([], timeout_s=60)
+    with pytest.raises(NoQuorum):
+        alone.barrier(timeout_s=0.05)
+    alone.stop()
+    with pytest.raises(Refused, match="has stopped"):
+        shared.result(5)
+
+
+def test_quorate_refused_catches_every_refusal(service: KeyService) -> None:
+    with pytest.raises(quorate.Refused, match="never all handed out") as caught:
+        service.execute([10**9])
+    assert isinstance(caught.value, Refused)
+    assert isinstance(caught.value, quorate.ConsensusError)
+    with pytest.raises(quorate.Refused):
+        SingleLedger().reserve(0)
+    assert issubclass(NoQuorum, quorate.Refused)
+    assert not issubclass(OutcomeUnknown, quorate.Refused)
+    assert not issubclass(quorate.Refused, quorate.ConsensusError)
+
+
+WRONG_CALLS: list[tuple[Callable[[Any], Any], str]] = [
+    (lambda keys: keys.claim([5]), r"\(key, attempt\) pairs.* 5"),
+    (lambda keys: keys.claim((5, 0)), r"\(key, attempt\) pairs.* 5"),
+    (lambda keys: keys.claim_future([(1, 0, 0)]), r"\(1, 0, 0\)"),
+    (lambda keys: asyncio.run(keys.arelease([(1, "1")])), r"\(1, '1'\)"),
+    (lambda keys: keys.fail(None), "pairs must be a sequence.* None"),
+    (lambda keys: keys.execute(5), "keys must be a sequence.* 5"),
+    (lambda keys: keys.execute(b"12"), "keys must be a sequence"),
+    (lambda keys: keys.execute([1, (2, 1)]), r"must be an integer.* \(2, 1\)"),
+    (lambda keys: keys.execute([], outcome="finished"), "outcome must be one of done, .* 'finished'"),
+    (lambda keys: keys.cancel([1.0]), "must be an integer.* 1.0"),
+    (lambda keys: keys.cancel([1 << 70]), "between 0 and"),
+    (lambda keys: keys.reserve("5"), "count must be an integer.* '5'"),
+    (lambda keys: keys.reserve(1 << 70), "count must be between 1 and 1048576"),
+    (lambda keys: keys.doubt([1], None), "why must be a string"),
+    (lambda keys: keys.resolve([1], "retry"), "decision must be one of Decision.RETRY"),
+    (lambda keys: keys.bind(42, 1, 1), "value must be a string.* 42"),
+    (lambda keys: keys.bind("v", 1, time.time()), "until_ms must be an integer"),
+    (lambda keys: keys.confirm("v", "1"), "key must be an integer"),
+    (lambda keys: keys.share(ShareRow("crm", 5, 2, 2)), "ShareRow.* 'crm'"),
+    (lambda keys: keys.share([ShareRow("crm", 5, -1, 2)]), "hold must be between 0"),
+    (lambda keys: keys.command(64), "fields must be a sequence"),
+    (lambda keys: keys.close_session(None), "session number must be an integer"),
+    (lambda keys: keys.barrier(timeout_s=None), "timeout_s must be a number"),
+    (lambda keys: keys.barrier_future(timeout_s=float("nan")), "timeout_s must be a number"),
+    (lambda keys: keys.wait_ready("5"), "timeout_s must be a number"),
+    (lambda keys: keys.add_member(7400), "node must be a string"),
+    (lambda keys: keys.remove_member(["127.0.0.1:7400"]), "node must be a string"),
+    (lambda keys: keys.hand_over(None), "successor must be a string"),
+    (lambda keys: keys.is_executed("1"), "key must be an integer"),
+    (lambda keys: keys.executed(1), "keys must be a sequence"),
+    (lambda keys: keys.claim_of((1, 0)), "must be an integer"),
+    (lambda keys: keys.tally([range(5, 9), range(1, 7)]), "ascending"),
+    (lambda keys: keys.tally([range(1, 9, 2)]), "step 1"),
+    (lambda keys: keys.binding(42), "value must be a string"),
+    (lambda keys: keys.broadcast_status("up"), "status must be bytes"),
+    (lambda keys: KeyService("127.0.0.1:7400", "127.0.0.1:7401", "unused"), "peers must be a sequence"),
+    (lambda keys: KeyService("127.0.0.1:7400", [], "unused", sync="never"), "sync must be one of"),
+    (lambda keys: KeyService("127.0.0.1", [], "unused").start(), "host:port"),
+]
+
+
+def test_a_wrong_argument_is_named_and_the_service_goes_on(service: KeyService) -> None:
+    for call, says in WRONG_CALLS:
+        with pytest.raises(quorate.Refused, match=says) as caught:
+            call(service)
+        assert all(isinstance(caught.value, kind) for kind in (Refused, TypeError, ValueError))
+    a, b = service.reserve(2, timeout_s=float("inf"))
+    as_from_json: Any = [[a, 0], [b, 0]]
+    assert [answer.kind for answer in service.claim(as_from_json)] == [ClaimKind.GO] * 2

@@ -3,7 +3,7 @@ each other. `CORES`: no clock, chance, thread, socket, process or environment, n
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ("consensus/errors.py", "consensus/views.py"),
-    ("consensus/config.py",),
+    ("consensus/arguments.py", "consensus/config.py"),
     ("consensus/ledger/", "consensus/storage/", "consensus/transport/"),  # state, disk, network
     ("consensus/raft/",),  # one log for all nodes: elections, replication, changes of the group
     ("consensus/replica/",),  # a node: calls become entries of the log, entries change the state

@@ -1,0 +1,47 @@
+"""Which gRPC status a client gets when an error of the ledger reaches the API server."""
+
+from __future__ import annotations
+
+from typing import Any, NoReturn
+
+import grpc
+import pytest
+
+from quorate import Refused, Unavailable, consensus
+from quorate.cluster.rpc.caller_errors import error_of_code
+from quorate.cluster.server.call_errors import answer
+
+pytestmark = pytest.mark.unit
+
+
+class Context:
+    """Stands in for gRPC's context, and raises the error that the client would raise."""
+
+    def time_remaining(self) -> None:
+        return None
+
+    def set_trailing_metadata(self, trailing_metadata: Any, /) -> None:
+        raise AssertionError(trailing_metadata)
+
+    def abort(self, code: grpc.StatusCode, details: str) -> NoReturn:
+        raise error_of_code("127.0.0.1:7101", code, details, None)
+
+
+@pytest.mark.parametrize(
+    ("raised", "seen"),
+    [
+        (consensus.NoQuorum, Unavailable),
+        (consensus.Refused, Unavailable),
+        (consensus.OutcomeUnknown, Unavailable),
+        (consensus.InvalidArgument, Refused),
+        (Refused, Refused),
+    ],
+)
+def test_a_client_tries_another_node_unless_its_request_is_wrong(
+    raised: type[Exception], seen: type[Exception]
+) -> None:
+    def work() -> None:
+        raise raised("the reason")
+
+    with pytest.raises(seen, match="the reason"):
+        answer(Context(), work)
