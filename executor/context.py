@@ -16,7 +16,7 @@ NOTE_CHARS_MAX = 200
 class Context:
     """Given to handlers that have a parameter named `context`. Belongs to one run of one task."""
 
-    __slots__ = ("_io_s", "_is_cancelled", "_report", "_trace", "attempt", "handler", "key", "kind")
+    __slots__ = ("_io_s", "_is_cancelled", "_report", "_trace", "attempt", "handler", "key", "kind", "lost_attempts")
 
     def __init__(
         self,
@@ -26,6 +26,7 @@ class Context:
         handler: str,
         kind: str = "",
         trace: str = "",
+        lost_attempts: int = 0,
         report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
         is_cancelled: Callable[[], bool] = lambda: False,
     ) -> None:
@@ -33,6 +34,7 @@ class Context:
         self.attempt = attempt
         self.handler = handler
         self.kind = kind
+        self.lost_attempts = lost_attempts  # earlier attempts that ended without an outcome, as when a worker died
         self._trace = trace
         self._report = report
         self._is_cancelled = is_cancelled

@@ -67,6 +67,8 @@ class RetryLater(ExecutorError):
     For what says itself when to come back: `raise RetryLater(float(response.headers["Retry-After"]))`.
     """
 
+    next_arguments: bytes | None = None  # encoded arguments that replace the task's own from the next attempt on
+
     def __init__(self, after_s: float, why: str = "") -> None:
         if isinstance(after_s, bool) or not isinstance(after_s, int | float) or not 0 <= after_s < math.inf:
             raise ValueError(f"RetryLater: after_s is {after_s!r}; give seconds from 0")

@@ -8,10 +8,11 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.handlers.declaration import Handler
 from quorate.executor.lanes.handler_queue import UNLIMITED
 from quorate.executor.runners.supervisor import RunnerSupervisor
 from quorate.executor.runners.verdicts import KillReason
@@ -26,7 +27,14 @@ log = logging.getLogger(__name__)
 class OwnerCommands:
     """`stop_s`: when the grace of the stop ends; None while it does not stop."""
 
-    def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, supervisor: RunnerSupervisor) -> None:
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        outcomes: OutcomeTracker,
+        supervisor: RunnerSupervisor,
+        handlers: Mapping[str, Handler],
+    ) -> None:
+        self._handlers = handlers
         self.stop_s: float | None = None
         self._scheduler, self._outcomes, self._supervisor = scheduler, outcomes, supervisor
 
@@ -68,8 +76,14 @@ class OwnerCommands:
             process = self._supervisor.runners[runner]
             process.recall(numbers)
             for number in numbers:
-                process.cancel(number)
+                if kill_after_s is not None or not self._finishes_when_cancelled(number):
+                    process.cancel(number)
         return bool(waiting or sent)
+
+    def _finishes_when_cancelled(self, number: int) -> bool:
+        task = self._scheduler.task(number)
+        handler = None if task is None else self._handlers.get(task.handler)
+        return handler is not None and handler.finishes_when_cancelled
 
     def return_queued(self, seqs: frozenset[int], handlers: Sequence[str], lanes: Sequence[Lane]) -> None:
         now = time.monotonic()

@@ -85,7 +85,7 @@ class OwnerThread:
         for source in sources[1:]:
             self.sources.add(source, time.monotonic())
         self.supervisor = RunnerSupervisor(intake.fd, task_log)
-        self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor)
+        self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
         self._inbox: deque[Item] = deque()  # of this turn
         self._accepted = 0

@@ -121,11 +121,13 @@ class Sample(NamedTuple):
 
 class Fault(NamedTuple):
     """What was raised, by which is decided whether it runs again. `classes`: names of the error's classes, most special first.
-    `after_s`: the handler asked to be run again after so long. `is_final`: running it again cannot help."""
+    `after_s`: the handler asked to be run again after so long. `is_final`: running it again cannot help. `next_arguments`: encoded
+    arguments for the next attempt; None keeps the current ones."""
 
     classes: Sequence[str] = ()
     after_s: float | None = None
     is_final: bool = False
+    next_arguments: bytes | None = None
 
 
 class Answer(Enum):

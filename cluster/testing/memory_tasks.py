@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.cluster.engine.cancels.cancel_answer import Known, verdict
-from quorate.cluster.engine.life.retry_record import Retrying, last_error
+from quorate.cluster.engine.life.retry_record import Retrying, answered_of, last_error
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
@@ -188,7 +188,16 @@ class MemoryTasks:
         is_question = terms.guarantee is Guarantee.EXACTLY_ONCE and not task.is_checked
         is_question = is_question and (after > 0 or terms.is_always_checked)
         handler = check_name(envelope.handler) if is_question else envelope.handler
-        return Task(key, key, after + 1, handler, envelope.arguments, envelope.kind, trace=envelope.trace)
+        return Task(
+            key,
+            key,
+            after + 1,
+            handler,
+            envelope.arguments,
+            envelope.kind,
+            answered=answered_of(envelope.options),
+            trace=envelope.trace,
+        )
 
     def put_back(self, key: int) -> None:
         """The run was cut off, by an interrupt of the test itself, say."""
@@ -237,7 +246,14 @@ class MemoryTasks:
         # Only what the handler itself asked for is waited for: a test of a failure should not have to move the clock
         after_s = 0.0 if fault.after_s is None else verdict.after_s
         forward = self.retrying.retry(
-            envelope, task.priority, attempt=attempt, after_s=after_s, rule=verdict.rule, error=error, now_ms=now_ms
+            envelope,
+            task.priority,
+            attempt=attempt,
+            after_s=after_s,
+            rule=verdict.rule,
+            error=error,
+            now_ms=now_ms,
+            next_arguments=fault.next_arguments,
         )
         delayed = decode_delayed(forward.value)
         self._note(task, RunState.FAILED, error, again_ms=delayed.due_ms)

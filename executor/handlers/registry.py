@@ -69,6 +69,7 @@ def handler(
     max_running: int | None = None,
     recycle_after: int | None = None,
     retry: Retry | None = RETRY,
+    finishes_when_cancelled: bool = False,
 ) -> Callable[[F], F]: ...
 def handler(
     function: F | None = None,
@@ -88,6 +89,7 @@ def handler(
     max_running: int | None = None,
     recycle_after: int | None = None,
     retry: Retry | None = RETRY,
+    finishes_when_cancelled: bool = False,
 ) -> F | Callable[[F], F]:
     """Declares a function or coroutine function as a handler and returns it unchanged. The options are those of `Handler`.
 
@@ -121,6 +123,7 @@ def handler(
             max_running=max_running,
             recycle_after=recycle_after,
             retry=retry,
+            finishes_when_cancelled=finishes_when_cancelled,
             check=terms,
             parameters=parameters_of(target),
         )

@@ -13,7 +13,7 @@ import msgpack
 
 from quorate.executor.errors import FrameError
 
-PROTOCOL = 4  # of what the frames say; the fork server may have been started from newer files than its node
+PROTOCOL = 5  # of what the frames say; the fork server may have been started from newer files than its node
 RECEIVE_BYTES = 262_144
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 _LENGTH = struct.Struct(">I")

@@ -78,6 +78,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         guarantee=parse_guarantee(name, terms.guarantee or None),
         timeout_s=terms.timeout_s or None,
         max_running=terms.max_running or None,
+        finishes_when_cancelled=terms.finishes_when_cancelled,
         is_async=True,  # whatever it does there, here it only waits
         check=CheckTerms(
             when=parse_check_when(name, check.when or "recovery"),
@@ -118,6 +119,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         guarantee=handler.guarantee or "",
         timeout_s=handler.timeout_s or 0.0,
         max_running=handler.max_running or 0,
+        finishes_when_cancelled=handler.finishes_when_cancelled,
         parameters=handler.parameters,
         check=None
         if check is None
@@ -160,6 +162,8 @@ def run_message(
             run.lease = task.lease
         if task.expires_ms:
             run.expires_in_s = task.expires_ms / 1000 - beat_came_s
+        if task.answered:
+            run.answered = task.answered
         if task.trace:
             run.trace = task.trace
         asked = checked_handler(handler)
@@ -196,7 +200,11 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
         error = error or "the worker gave no reason"
         has_time = end.HasField("retry_after_s") and 0.0 <= end.retry_after_s < math.inf
         after_s = end.retry_after_s if has_time else None
-        fault = [[name[:200] for name in end.error_classes[:CLASSES_MAX]], after_s, end.is_final]
+        is_final, arguments = end.is_final, end.next_arguments if end.HasField("next_arguments") else None
+        if len(end.next_arguments) > PAYLOAD_BYTES_MAX:
+            is_final, arguments = True, None
+            error = f"the arguments for the next attempt exceed {PAYLOAD_BYTES_MAX} bytes: {error}"
+        fault = [[name[:200] for name in end.error_classes[:CLASSES_MAX]], after_s, is_final, arguments]
     sample: list[object] | None = None
     if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:
         sample = [wall_s, cpu_s, max(0.0, wall_s - cpu_s), 0.0, 0.0, 0, 0.0, False]
@@ -256,6 +264,8 @@ def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
         end.is_final = outcome.fault.is_final
         if outcome.fault.after_s is not None:
             end.retry_after_s = outcome.fault.after_s
+        if outcome.fault.next_arguments is not None:
+            end.next_arguments = outcome.fault.next_arguments
     if outcome.checked is not None:
         end.status = pb.TaskEnd.DONE
         end.answer, end.why = outcome.checked.answer.value, outcome.checked.why

@@ -147,6 +147,7 @@ class WorkerSession:
                 kind=run.kind,
                 lease=run.lease,
                 expires_ms=int(expires_s * 1000),
+                answered=run.answered,
                 trace=run.trace,
             )
             (checks if run.is_question else tasks).append(task)
@@ -209,7 +210,7 @@ class WorkerSession:
     def _next_ends(self) -> list[pb.TaskEnd]:
         size_bytes = count = 0
         for end in self._ends[:ENDS_MAX]:
-            size_bytes += len(end.result) + END_BYTES
+            size_bytes += len(end.result) + len(end.next_arguments) + END_BYTES
             count += 1
             if size_bytes > ENDS_BYTES:
                 break

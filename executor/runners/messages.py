@@ -14,6 +14,7 @@ from typing import Any
 from quorate.executor.errors import FrameError, HandlerError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.ipc.frames import PROTOCOL, Message
+from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.task import Sample, Status
 
 ResultRow = Sequence[Any]  # number, status, result, error, traceback, sample, output, fault
@@ -207,6 +208,6 @@ def _is_row(row: Any) -> bool:
 
 def _is_fault(fault: Any) -> bool:
     match fault:
-        case [list(classes), None | float() | int(), bool()]:
-            return set(map(type, classes)) <= {str}
+        case [list(classes), None | float() | int(), bool(), None | bytes() as arguments]:
+            return set(map(type, classes)) <= {str} and len(arguments or b"") <= PAYLOAD_BYTES_MAX
     return False

@@ -63,7 +63,10 @@ async def run_in_loop(task: Task) -> Outcome:
 
 def _begin(task: Task) -> tuple[HandlerCall, Context]:
     """Raises `UnknownHandler`."""
-    context = Context(key=task.key, attempt=task.attempt, handler=task.handler, kind=task.kind, trace=task.trace)
+    lost = max(0, task.attempt - 1 - task.answered)
+    context = Context(
+        key=task.key, attempt=task.attempt, handler=task.handler, kind=task.kind, trace=task.trace, lost_attempts=lost
+    )
     return Calls(registered()).find(task.handler, task.kind), context
 
 

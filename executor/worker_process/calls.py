@@ -239,7 +239,9 @@ def _fault(error: BaseException) -> Fault:
         return Fault(classes, error.after_s, error.is_final)
     try:
         classes = tuple(map(clean, class_names(type(error))[:CLASSES_MAX]))
-        return Fault(classes, float(error.after_s) if isinstance(error, RetryLater) else None)
+        if isinstance(error, RetryLater):
+            return Fault(classes, float(error.after_s), next_arguments=error.next_arguments)
+        return Fault(classes)
     except BaseException:
         return Fault()
 

@@ -51,7 +51,7 @@ class ResultSender:
         fault: Fault | None = None,
     ) -> None:
         """Everything that is no plain success."""
-        self.held_bytes += len(result or b"")
+        self.held_bytes += len(result or (fault and fault.next_arguments) or b"")
         fields = None if sample is None else list(sample)
         self.ended.append([number, status.value, result, error, trace, fields, output, fault])
 

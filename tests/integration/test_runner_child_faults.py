@@ -20,9 +20,14 @@ def test_classes_and_wait_of_an_error_are_told(start_runner: Callable[..., Runne
     runner = start_runner(form)
     runner.await_message("hello")
     failed = runner.outcome(runner.run(f"{prefix}fail"))
-    assert failed[-1] == [["builtins.ValueError", "builtins.Exception"], None, False]
+    assert failed[-1] == [["builtins.ValueError", "builtins.Exception"], None, False, None]
     asked = runner.outcome(runner.run(f"{prefix}ask_again", 12.5))
     assert asked[-1][0][0] == "executor.errors.RetryLater"
-    assert asked[-1][1:] == [12.5, False]
-    assert runner.outcome(runner.run(f"{prefix}fail", 1))[-1] == [[MISFIT], None, False]  # arguments that do not fit
+    assert asked[-1][1:] == [12.5, False, None]
+    assert runner.outcome(runner.run(f"{prefix}fail", 1))[-1] == [
+        [MISFIT],
+        None,
+        False,
+        None,
+    ]  # arguments that do not fit
     assert runner.outcome(runner.run(f"{prefix}add", 1, 2))[-1] is None

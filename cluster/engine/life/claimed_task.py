@@ -76,7 +76,7 @@ class State(enum.Enum):
 class Ended(NamedTuple):
     """How a run ended that did not succeed. `retry_after_s`: the policy of retries, asked about a FAILED or DIED one; None: no more.
     `rule`: of that policy, under which the failure counts. `why`: there is no more, when `error` does not say it all. `classes`: of what
-    was raised."""
+    was raised. `next_arguments`: replace the task's arguments if it is retried."""
 
     key: int
     ending: Ending
@@ -85,6 +85,7 @@ class Ended(NamedTuple):
     rule: str = ""
     why: str = ""
     classes: Sequence[str] = ()
+    next_arguments: bytes | None = None
 
 
 @dataclass(slots=True, kw_only=True)

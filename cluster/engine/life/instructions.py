@@ -73,6 +73,7 @@ class StoreRetry:
     is_counted: bool
     error: str
     rule: str = ""
+    next_arguments: bytes | None = None  # replace the arguments in the copy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

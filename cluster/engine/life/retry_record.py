@@ -75,7 +75,16 @@ class Retrying:
         return attempts
 
     def retry(
-        self, envelope: Envelope, queue: str, *, attempt: int, after_s: float, rule: str | None, error: str, now_ms: int
+        self,
+        envelope: Envelope,
+        queue: str,
+        *,
+        attempt: int,
+        after_s: float,
+        rule: str | None,
+        error: str,
+        now_ms: int,
+        next_arguments: bytes | None = None,
     ) -> Forward:
         """The record of the attempt after this one, for the tier on which it waits. `rule` None: it counts as no failure. All other
         options stay, and its queue."""
@@ -88,7 +97,8 @@ class Retrying:
             options[FAILURES] = {**failures, rule: failures.get(rule, 0) + 1}
             if rule in FREE_RULES:
                 options[UNCOUNTED] = uncounted_of(envelope.options) + 1
-        record = replace(envelope, after=attempt, options=options)
+        arguments = envelope.arguments if next_arguments is None else next_arguments
+        record = replace(envelope, arguments=arguments, after=attempt, options=options)
         hour_ms = due_ms(now_ms, after_s)
         value = encode_delayed(Delayed(hour_ms, queue, encode_envelope(record, more_bytes=MORE_BYTES_MAX)))
         return Forward(topic=delay_topic(self._prefix, tier_s(hour_ms - now_ms)), value=value)

@@ -97,7 +97,9 @@ class RunRules:
         elif ended.retry_after_s is None or terms.guarantee is Guarantee.AT_MOST_ONCE:
             steps.store_dead(task, ended.why or ended.error, error=ended.error, classes=ended.classes)
         else:
-            steps.store_retry(task, ended.retry_after_s, ended.error, rule=ended.rule)
+            steps.store_retry(
+                task, ended.retry_after_s, ended.error, rule=ended.rule, next_arguments=ended.next_arguments
+            )
 
     def _run_unless_poison(self, task: ClaimedTask) -> None:
         """A task that ends its node each time leaves no failure behind: its attempts tell."""

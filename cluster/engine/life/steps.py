@@ -94,7 +94,9 @@ class Steps:
         task.state = State.STORING_RESULT
         self.out.results.append((task.key, result))
 
-    def store_retry(self, task: ClaimedTask, after_s: float, error: str, *, rule: str | None) -> None:
+    def store_retry(
+        self, task: ClaimedTask, after_s: float, error: str, *, rule: str | None, next_arguments: bytes | None = None
+    ) -> None:
         """A run without a claim was the first. `rule` None: it is not counted."""
         task.state = State.STORING_RETRY
         self.out.single.append(
@@ -105,6 +107,7 @@ class Steps:
                 is_counted=rule is not None,
                 error=error,
                 rule=rule or "",
+                next_arguments=next_arguments,
             )
         )
 

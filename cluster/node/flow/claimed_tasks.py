@@ -212,7 +212,16 @@ class ClaimedTasks:
                     error = f"{error}\n{outcome.traceback}"
                 fault = fault_of(outcome)
                 verdict = self._retrying.judge(decode_envelope(record.value), fault, error)
-                return Ended(key, ending, error, verdict.after_s, verdict.rule, verdict.reason, fault.classes)
+                return Ended(
+                    key,
+                    ending,
+                    error,
+                    verdict.after_s,
+                    verdict.rule,
+                    verdict.reason,
+                    fault.classes,
+                    fault.next_arguments,
+                )
             case Ending.RETURNED | Ending.MISSING:
                 return Ended(key, Ending.CANCELLED if isinstance(way, Drop) else ending)
             case _:
@@ -320,6 +329,7 @@ class ClaimedTasks:
                     rule=instruction.rule if instruction.is_counted else None,
                     error=instruction.error,
                     now_ms=now_ms,
+                    next_arguments=instruction.next_arguments,
                 )
                 topic, value = forward.topic, forward.value
             case StoreDead():
