@@ -1,4 +1,4 @@
-# Everything a fresh machine needs: Python 3.11 or newer and this file. `make demo`, `make test`.
+# Needs only Python 3.11 or newer. Start with `make demo` or `make test`; CONTRIBUTING.md describes the other targets.
 SHELL := /bin/bash
 PYTHON ?= python3
 VENV := .venv
@@ -12,7 +12,7 @@ WORLD ?= simulation
 JOBS ?= $(shell nproc)
 MINUTES ?= 2
 
-# Where it is set, each of the thousand processes that the tests start compiles all its modules again.
+# With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: pictures proto coverage simulate chaos matrix contract java demo test test-long check format bench lock clean
@@ -35,7 +35,7 @@ test: $(VENV)/.installed
 	@$(BIN)/ruff check .
 	@$(BIN)/mypy
 	@echo "== what only computes, on two cores: units, properties"
-	@$(BIN)/python -m pytest -n 2 -m "unit and not slow" $(TESTS) || test $$? = 5  # 5: TESTS has none of these
+	@$(BIN)/python -m pytest -n 2 -m "unit and not slow" $(TESTS) || test $$? = 5  # 5: TESTS contains no unit tests
 	@echo "== real processes and a real broker, two files at a time; they mostly wait, and leave time for whole clusters in virtual time"
 	@mkdir -p build; nice -n 19 $(BIN)/python -m pytest -p no:cacheprovider --timeout 900 -m "simulation and not slow" $(TESTS) \
 		>build/simulation.log 2>&1 & simulation=$$!; \
@@ -51,29 +51,30 @@ check: $(VENV)/.installed
 	@$(BIN)/mypy
 	@$(BIN)/python -m pytest -m unit $(TESTS)
 
-# Which branches of the cores no test takes; shells are proven by running them.
+# Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed
 	@$(BIN)/python -m pytest -n 2 -m unit --cov --cov-report=term:skip-covered $(TESTS)
 
-# `make simulate SEEDS=2000` runs for long; `make simulate SEED=7 ARGS=--trace` plays one again, ARGS=--shrink with fewer faults.
-# WORLD=lanes: the scheduler of the executor; WORLD=claims: the flow of claimed tasks.
+# Simulate consensus under faults. SEEDS=2000 runs more seeds; SEED=7 ARGS=--trace replays one; ARGS=--shrink minimizes its faults.
+# WORLD=lanes simulates the executor's scheduler, and WORLD=claims the lifecycle of claimed tasks.
 simulate: $(VENV)/.installed
 	@$(BIN)/python -m tests.$(WORLD) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS)) $(ARGS)
 
-# Real faults on real processes, a new seed every two minutes, until one breaks a promise or the time is over. ARGS='--nodes 5' and others.
+# Run `quorate chaos` with new seeds until an invariant fails or MINUTES have passed. Pass options as ARGS='--nodes 5'.
 chaos: $(VENV)/.installed
 	@end=$$((SECONDS + 60 * $(MINUTES))); while ((SECONDS < end)); do $(BIN)/quorate chaos $(ARGS) || exit; done
 
-# A blow at every named point of the life of a task; writes the tables of docs/develop/failure-matrix.md. ARGS='--only "begun /"' plays some cells.
+# Inject a failure at every step of a task's lifecycle and update docs/develop/failure-matrix.md.
+# ARGS='--only "begun /"' runs a subset.
 matrix: $(VENV)/.installed
 	@$(BIN)/python -m tests.matrix $(ARGS)
 
-# What every kind of runner promises, played on each; writes the table of docs/use/languages.md.
+# Run the contract tests on every kind of runner and update the table in docs/use/languages.md.
 contract: $(VENV)/.installed
 	@$(BIN)/python -m tests.contracts.runners $(ARGS)
 
-# What protoc writes names the packages by where they stand; they are imported as parts of `quorate`. It also asks for the versions that
-# wrote it, and works with all that pyproject.toml allows: tests/integration/test_installed.py.
+# Regenerate the gRPC code. The sed commands move its imports under `quorate` and remove protoc's version checks, because the code
+# works with every version that pyproject.toml allows (tests/integration/test_installed.py).
 proto: $(VENV)/.installed
 	@rm -rf build/proto && mkdir -p build/proto
 	@$(BIN)/python -m grpc_tools.protoc -I. --python_out=build/proto --pyi_out=build/proto --grpc_python_out=build/proto \
@@ -84,16 +85,16 @@ proto: $(VENV)/.installed
 	@sed -i '/^import warnings$$/d; /^GRPC_GENERATED_VERSION/,/^    )$$/d' build/proto/*/rpc/*_pb2_grpc.py
 	@cp build/proto/cluster/rpc/* cluster/rpc/ && cp build/proto/executor/rpc/* executor/remote_workers/
 
-# The picture of the web page, in headless Chromium; five minutes.
+# Take the screenshot of the web UI in headless Chromium. Takes about five minutes.
 pictures: $(VENV)/.installed
 	@$(BIN)/python -m tests.integration.page_pictures docs/operate/pictures
 
-# The Java API that ships with the executor. A test compares the jar with its source.
+# Build the jar of the Java API that ships with the executor. A test checks that it matches its source.
 java:
 	@cd java && mvn --quiet --batch-mode clean package
 	@cp java/target/quorate.jar executor/languages/quorate.jar
 
-# All that bench/ measures, in half an hour on a quiet machine; ARGS=--full for hours, ARGS='--only submit latency' for some.
+# Run the benchmarks, in about half an hour on a quiet machine. ARGS=--full takes hours; ARGS='--only submit latency' runs a subset.
 bench: $(VENV)/.installed
 	@$(BIN)/python -c 'import matplotlib' 2>/dev/null || $(PIP) install -e '.[bench]' --no-build-isolation || $(NO_NETWORK)
 	@$(BIN)/python -m bench $(ARGS)
