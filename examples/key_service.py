@@ -1,4 +1,9 @@
-"""Unique keys and an executed set without Kafka, in one process: `python examples/key_service.py DIRECTORY [HOST:PORT PEER PEER]`."""
+"""Reserve unique keys and mark some as executed, using the key service without Kafka.
+
+Usage: python examples/key_service.py DIRECTORY [HOST:PORT PEER PEER]
+
+Each process is one member of the Raft group. Without peers, it forms a group of one.
+"""
 
 import sys
 

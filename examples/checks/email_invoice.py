@@ -1,6 +1,6 @@
-"""An invoice by mail; whether it left is seen in a mailbox that gets a copy of everything.
+"""Send an invoice by email exactly once. The check searches a mailbox that receives a copy of every message.
 
-$SMTP_HOST, $IMAP_HOST, $MAIL_USER and $MAIL_PASSWORD say where; the check talks TLS unless $IMAP_SECURITY says otherwise.
+Set $SMTP_HOST, $IMAP_HOST, $MAIL_USER and $MAIL_PASSWORD. The check uses TLS unless $IMAP_SECURITY is "plain".
 """
 
 import os

@@ -1,4 +1,7 @@
-"""A report that is written once, and something else that is started at most once, in a folder that all nodes share: $SHOP_FOLDER."""
+"""Write a report exactly once, and run a print command at most once, using file checks.
+
+Set $SHOP_FOLDER to a directory that all nodes share.
+"""
 
 import os
 import subprocess
@@ -13,13 +16,13 @@ printed = checks.file(f"{FOLDER}/printed-{{key}}")
 
 @handler(guarantee="exactly-once", check=report)
 def write_report(rows: list[list[str]], context: Context) -> None:
-    with report.open(context) as file:  # appears under its name when it is whole
+    with report.open(context) as file:  # the file appears under its final name only when it is complete
         for row in rows:
             file.write((";".join(row) + "\n").encode())
 
 
 @handler(guarantee="exactly-once", check=printed)
 def print_label(command: list[str], context: Context) -> None:
-    """A printer cannot be asked later, so a crash in the block is "unknown": an operator looks whether the paper came out."""
+    """Print a label. A printer cannot be queried, so after a crash an operator must verify whether it printed."""
     with printed.once(context):
         subprocess.run(command, check=True, timeout=30)

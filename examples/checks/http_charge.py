@@ -1,4 +1,7 @@
-"""A charge at a payment service that knows idempotency keys: $PAYMENTS_URL, $PAYMENTS_TOKEN."""
+"""Charge a customer exactly once through a payment API that supports idempotency keys.
+
+Set $PAYMENTS_URL and $PAYMENTS_TOKEN.
+"""
 
 import json
 import os
@@ -18,7 +21,7 @@ charged = checks.http(f"{URL}/charges/{{idempotency_key}}", headers=credentials)
 
 @handler(guarantee="exactly-once", check=charged)
 def charge(customer: str, cents: int, context: Context) -> None:
-    """No matter how often this is sent: the service charges once for each key."""
+    """Send the charge. The request is safe to repeat, because the service charges once per idempotency key."""
     request = urllib.request.Request(
         f"{URL}/charges",
         data=json.dumps({"customer": customer, "cents": cents}).encode(),

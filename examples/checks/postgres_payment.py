@@ -1,6 +1,7 @@
-"""A payment in PostgreSQL that happens once, as a function and as a coroutine: `pip install psycopg`, $SHOP_DSN.
+"""Record a payment in PostgreSQL exactly once, from a synchronous and from an async handler.
 
-The time-outs end a check whose data base hangs, and a second attempt that waits for the open transaction of a paused one.
+Install psycopg and set $SHOP_DSN. The timeouts keep a check from hanging on an unresponsive database, and keep a second
+attempt from waiting forever for the open transaction of a paused first attempt.
 """
 
 import os
@@ -35,7 +36,7 @@ async def pay_async(order: str, cents: int, context: Context) -> None:
 
 @handler(guarantee="exactly-once", check=paid)
 def pay_in_my_own_transaction(order: str, cents: int, context: Context) -> None:
-    """Where connections come from elsewhere, such as a pool or another library, `mark` is all that is needed."""
-    with psycopg.connect(dsn(), **OPTIONS) as connection:  # commits at its end, rolls back if something is raised
+    """Record the payment with `mark`, which suits connections that come from a pool or another library."""
+    with psycopg.connect(dsn(), **OPTIONS) as connection:  # commits on success, rolls back on an exception
         paid.mark(connection, context)
         connection.execute("INSERT INTO payments VALUES (%s, %s)", (order, cents))

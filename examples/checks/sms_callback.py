@@ -1,6 +1,7 @@
-"""A short message through a provider without idempotency keys, but with a list of what it sent: $SMS_URL. The check is a function.
+"""Send an SMS exactly once, with a custom check that searches the provider's list of messages.
 
-The provider sends each request that it gets; so the check only observes, and nobody asks it before `settle_s` have passed.
+Set $SMS_URL. The provider has no idempotency keys and sends every request that it receives. The check can therefore
+only observe, and Quorate waits `settle_s` seconds before calling it.
 """
 
 import json
@@ -14,7 +15,10 @@ URL = os.environ.get("SMS_URL", "https://sms.example.com")
 
 
 def was_sent(to: str, text: str, context: Context) -> bool | None:
-    """Has the parameters of the handler. True: done, False: not done, None: unknown; an exception is unknown too."""
+    """Return True if the SMS was sent, False if it was not, or None if that is unknown.
+
+    A check takes the same parameters as its handler. An exception counts as unknown.
+    """
     query = urllib.parse.urlencode({"reference": f"shop-{context.key}"})
     with urllib.request.urlopen(f"{URL}/messages?{query}", timeout=10) as answer:
         states = {message["state"] for message in json.load(answer)}

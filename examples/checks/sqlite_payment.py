@@ -1,6 +1,6 @@
-"""A payment in SQLite that happens once: the key of the task is written in the transaction of the payment.
+"""Record a payment in SQLite exactly once, by inserting the task key in the same transaction.
 
-`quorate node .. --handlers examples.checks.sqlite_payment`; the data base is a file on a disk that all nodes share, $SHOP_DB.
+Set $SHOP_DB to a database file that all nodes share, and start them with `--handlers examples.checks.sqlite_payment`.
 """
 
 import os
@@ -10,7 +10,7 @@ from quorate import Context, checks, handler
 
 
 def connect() -> sqlite3.Connection:
-    """mode=rw: a file that is not there is an error, and no new, empty data base that says "not done"."""
+    """Open the database. With mode=rw, a missing file is an error instead of an empty database and a false "not done"."""
     path = os.environ.get("SHOP_DB", "/srv/shop/shop.db")
     return sqlite3.connect(f"file:{path}?mode=rw", uri=True, timeout=5.0)
 

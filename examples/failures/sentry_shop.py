@@ -1,4 +1,4 @@
-"""Sentry hears of each failed run, with the handler's traceback. `SENTRY_DSN` says where it is."""
+"""Report every failed run to Sentry, with the handler's traceback. Set $SENTRY_DSN."""
 
 import sentry_sdk
 

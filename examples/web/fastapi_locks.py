@@ -1,9 +1,10 @@
-"""Locks for any program, from a web service whose worker processes agree on them: no other system is needed.
+"""A distributed lock service whose worker processes form their own Raft group, without Kafka or a database.
 
-`LOCKS=/var/lib/locks uvicorn --workers 3 examples.web.fastapi_locks:app`. A lock ends when it is given back, or some seconds after the
-worker that gave it out has died. Its holder may not notice that: it may be slow, or its answer late. So each holder of a lock gets a
-greater number than the one before. It shows the number to what the lock guards, and that refuses a number smaller than the greatest that it
-has seen.
+Run it with `LOCKS=/var/lib/locks uvicorn --workers 3 examples.web.fastapi_locks:app`.
+
+A lock ends when it is released, or a few seconds after the worker that granted it dies. A slow holder may not notice
+that its lock has ended, so each holder receives a fencing token (`number`) that is higher than the previous one. The
+holder sends the token to the protected resource, which rejects any token lower than the highest it has seen.
 """
 
 import os
@@ -22,7 +23,7 @@ FOR_EVER_MS = 1 << 61
 
 
 def join_group() -> KeyService:
-    """As the first member that no other worker process is."""
+    """Start the key service as the first member whose data directory no other worker process has locked."""
     for member in MEMBERS:
         service = KeyService(member, MEMBERS, Path(os.environ["LOCKS"]) / member.replace(":", "-"), lease_s=3.0)
         try:
@@ -56,6 +57,6 @@ async def lock(name: str) -> dict[str, Any]:
 
 @app.delete("/locks/{key}/{number}")
 async def unlock(key: int, number: int) -> dict[str, bool]:
-    """By the worker that gave it out."""
+    """Release a lock. Only the worker process that granted the lock can release it."""
     [was_held] = await app.state.keys.arelease([(key, number)])
     return {"was_held": was_held}

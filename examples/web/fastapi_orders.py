@@ -1,6 +1,7 @@
-"""A FastAPI service that leaves its slow work to the cluster, with one client for as long as it runs.
+"""A FastAPI service that submits its slow work as tasks, using one client for the lifetime of the application.
 
-`QUORATE_API=10.0.0.1:7101 uvicorn examples.web.fastapi_orders:app`; the nodes have `--handlers examples.web.fastapi_orders`.
+Start the nodes with `--handlers examples.web.fastapi_orders`, and then run
+`QUORATE_API=10.0.0.1:7101 uvicorn examples.web.fastapi_orders:app`.
 """
 
 from collections.abc import AsyncIterator
@@ -35,7 +36,7 @@ Tasks = Annotated[AsyncClient, Depends(client_of)]
 
 @app.post("/orders/{order}", status_code=202)
 async def place_order(order: int, to: str, tasks: Tasks) -> dict[str, int]:
-    """An order that is sent twice gets one receipt."""
+    """Submit the receipt task. The idempotency key ensures that a repeated order gets only one receipt."""
     handle = await tasks.options(unique=f"receipt:{order}").submit(send_receipt, order, to=to)
     return {"task": handle.key}
 

@@ -1,7 +1,7 @@
-"""The same in Flask. The client stands at the top of the module and is used there; processes that are forked later go on with keys and
-connections of their own.
+"""A Flask service that submits its slow work as tasks, using a module-level client.
 
-`QUORATE_API=10.0.0.1:7101 gunicorn --preload --workers 4 examples.web.flask_orders:app`
+The client is created and used before gunicorn forks. Each forked worker then reserves its own keys and opens its own
+connections. Run it with `QUORATE_API=10.0.0.1:7101 gunicorn --preload --workers 4 examples.web.flask_orders:app`.
 """
 
 from flask import Flask
@@ -14,7 +14,7 @@ app = Flask(__name__)
 
 @handler
 def fill_cache() -> None:
-    """Once for each start of the service."""
+    """Fill the cache. This task is submitted once each time the service starts."""
 
 
 @handler

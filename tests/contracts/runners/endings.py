@@ -12,7 +12,7 @@ from tests.contracts.runners.desk import Desk
 from tests.integration.executor_desk import await_file
 
 
-@case("an error is told with its type and its message")
+@case("Reports an error's type and message")
 def error(desk: Desk, folder: Path) -> None:
     outcome = desk.run("fail", "no such order")
     assert outcome.status is Status.FAILED
@@ -20,14 +20,14 @@ def error(desk: Desk, folder: Path) -> None:
     assert outcome.error.endswith(": no such order")
 
 
-@case("and with the place where it was raised")
+@case("Reports an error's stack trace")
 def trace(desk: Desk, folder: Path) -> None:
     outcome = desk.run("fail", "no such order")
     assert outcome.traceback is not None
     assert "fail" in outcome.traceback.lower()
 
 
-@case("retries can be told by the type of the error")
+@case("Supports retry rules by error type")
 def fault(desk: Desk, folder: Path) -> None:
     outcome = desk.run("fail", "no such order")
     assert outcome.fault is not None
@@ -36,7 +36,7 @@ def fault(desk: Desk, folder: Path) -> None:
     assert isinstance(decide(Retry(), outcome.fault, {}, lambda: 0.5), Again)
 
 
-@case("a handler may say when it is to be run again")
+@case("Lets the handler choose the retry delay")
 def later(desk: Desk, folder: Path) -> None:
     outcome = desk.run("come_back", 12.5)
     assert outcome.status is Status.FAILED
@@ -53,17 +53,17 @@ def _why_there_is_no_value(outcome: Outcome) -> str:
     return outcome.error or ""
 
 
-@case("a result that cannot be sent is no failure, and says why there is none")
+@case("Reports an unserializable result without failing the task")
 def wrong_answer(desk: Desk, folder: Path) -> None:
     assert "cannot be sent" in _why_there_is_no_value(desk.run("unsendable"))
 
 
-@case("nor is one that is too large, and it says how large it may be")
+@case("Reports an oversized result without failing the task")
 def too_large(desk: Desk, folder: Path) -> None:
     assert "900000" in _why_there_is_no_value(desk.run("swell", 1_000_000))
 
 
-@case("a missing argument is named")
+@case("Names a missing argument in the error")
 def missing_argument(desk: Desk, folder: Path) -> None:
     outcome = desk.run("join", left="a")
     assert outcome.status is Status.FAILED
@@ -71,7 +71,7 @@ def missing_argument(desk: Desk, folder: Path) -> None:
     assert "right" in outcome.error
 
 
-@case("a crash of the process costs the task one attempt")
+@case("Counts a process crash as one attempt")
 def crash(desk: Desk, folder: Path) -> None:
     outcome = desk.run("crash")
     assert outcome.status is Status.DIED
@@ -79,7 +79,7 @@ def crash(desk: Desk, folder: Path) -> None:
     assert "ended" in outcome.error
 
 
-@case("after a crash others run on, and what waited was not lost")
+@case("Runs the queued tasks after a crash")
 def after_a_crash(desk: Desk, folder: Path) -> None:
     seqs = [desk.offer("crash"), *desk.offer_many("echo", [(n,) for n in range(200)])]
     statuses = [desk.outcome(seq).status for seq in seqs]
@@ -89,26 +89,26 @@ def after_a_crash(desk: Desk, folder: Path) -> None:
     assert desk.value("echo", "still here") == "still here"
 
 
-@case("a thousand brief tasks end once each")
+@case("Reports one outcome for each of 1,000 short tasks")
 def many(desk: Desk, folder: Path) -> None:
     seqs = desk.offer_many("echo", [(n,) for n in range(1_000)])
     assert [decode_value(desk.outcome(seq).result or b"") for seq in seqs] == list(range(1_000))
 
 
-@case("a check answers done, not done, or that it cannot tell")
+@case("Supports checks: done, not done or unknown")
 def check(desk: Desk, folder: Path) -> None:
     for said, answer in (("yes", Answer.DONE), ("no", Answer.NOT_DONE), ("perhaps", Answer.UNKNOWN)):
         assert desk.ask("pay", said).answer is answer
 
 
-@case("a check that fails cannot tell, and says so")
+@case("Treats a failed check as unknown")
 def broken_check(desk: Desk, folder: Path) -> None:
     result = desk.ask("pay", "fail")
     assert result.answer is Answer.UNKNOWN
     assert result.why
 
 
-@case("a task of a lease that is not held does not begin")
+@case("Does not start a task without its lease")
 def no_lease(desk: Desk, folder: Path) -> None:
     started = folder / "started"
     outcome = desk.outcome(desk.offer("wait", str(started), str(folder / "go"), lease=77))
@@ -116,7 +116,7 @@ def no_lease(desk: Desk, folder: Path) -> None:
     assert not started.exists()
 
 
-@case("when a lease ends, what runs under it is stopped for sure, and costs no attempt")
+@case("Stops a task at lease expiry without using an attempt")
 def lease_ends(desk: Desk, folder: Path) -> None:
     desk.hold(88, for_s=2.0)  # of which the last second is for stopping
     seq = desk.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
@@ -124,7 +124,7 @@ def lease_ends(desk: Desk, folder: Path) -> None:
     assert desk.outcome(seq).status is Status.LOST
 
 
-@case("a task that has expired does not begin, and one that expires later does")
+@case("Starts a task only before it expires")
 def expired(desk: Desk, folder: Path) -> None:
     started, now_ms = folder / "started", int(time.time() * 1000)
     outcome = desk.outcome(desk.offer("wait", str(started), str(folder / "go"), expires_ms=now_ms))

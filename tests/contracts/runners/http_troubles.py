@@ -13,28 +13,28 @@ from tests.integration.executor_desk import await_file
 AT_ONCE_S = 3.0  # a thread that heeds nothing is given up after five
 
 
-@case("a service that crashes has failed the task, which runs again; others go on when it is back", only_of=HTTP)
+@case("A service crash is retryable, and tasks resume when the service is back", only_of=HTTP)
 def service_crash(desk: Desk, folder: Path) -> None:
     _fails_for_now(desk, "crash", "did not answer")
     assert desk.value("echo", "still here") == "still here"
 
 
-@case("so has one that hangs up without a word", only_of=HTTP)
+@case("A connection closed without a response is retryable", only_of=HTTP)
 def disconnected(desk: Desk, folder: Path) -> None:
     _fails_for_now(desk, "hang_up", "did not answer")
 
 
-@case("or amid its answer", only_of=HTTP)
+@case("A connection closed during the response is retryable", only_of=HTTP)
 def broken_off(desk: Desk, folder: Path) -> None:
     _fails_for_now(desk, "break_off", "hung up amid its answer")
 
 
-@case("or answers what is no HTTP", only_of=HTTP)
+@case("A response that is not valid HTTP is retryable", only_of=HTTP)
 def nonsense(desk: Desk, folder: Path) -> None:
     _fails_for_now(desk, "babble", "no HTTP")
 
 
-@case("when a lease ends, the request is given up and costs no attempt, though the service may go on", only_of=HTTP)
+@case("Lease expiry aborts the request without using an attempt; the service may continue", only_of=HTTP)
 def request_of_a_lease(desk: Desk, folder: Path) -> None:
     desk.hold(88, for_s=2.0)
     seq = desk.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
@@ -44,7 +44,7 @@ def request_of_a_lease(desk: Desk, folder: Path) -> None:
     assert desk.value("echo", "after it") == "after it"
 
 
-@case("one that takes longer than `timeout_s` has timed out, though it may go on; others run meanwhile", only_of=HTTP)
+@case("A request times out after `timeout_s` without blocking others; the service may continue", only_of=HTTP)
 def too_slow(desk: Desk, folder: Path) -> None:
     seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
@@ -56,7 +56,7 @@ def too_slow(desk: Desk, folder: Path) -> None:
     _goes_on(folder / "started", folder / "go")
 
 
-@case("a request that is cancelled is given up at once, though the service may go on", only_of=HTTP)
+@case("Cancellation aborts the request immediately; the service may continue", only_of=HTTP)
 def called_off(desk: Desk, folder: Path) -> None:
     for number in range(3):  # on connections that were used before, too
         started, go = folder / f"started {number}", folder / f"go {number}"

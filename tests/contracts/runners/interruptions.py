@@ -10,7 +10,7 @@ from tests.contracts.runners.desk import Desk
 from tests.integration.executor_desk import await_file
 
 
-@case("a handler that runs longer than its time-out is stopped where it waits")
+@case("Interrupts a blocked handler at its timeout")
 def time_out(desk: Desk, folder: Path) -> None:
     outcome = desk.run("limited")
     assert outcome.status is Status.TIMED_OUT
@@ -19,12 +19,12 @@ def time_out(desk: Desk, folder: Path) -> None:
     assert desk.value("echo", "next") == "next"
 
 
-@case("a handler that is told to stop may still finish its work")
+@case("Lets an interrupted handler finish its work")
 def last_words(desk: Desk, folder: Path) -> None:
     assert desk.value("finish") == "finished"
 
 
-@case("a handler that hangs and heeds nothing is ended, and others run on", is_slow=True)
+@case("Ends a hung task while other tasks continue", is_slow=True)
 def hang(desk: Desk, folder: Path) -> None:
     seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
@@ -33,7 +33,7 @@ def hang(desk: Desk, folder: Path) -> None:
     assert desk.value("echo", "after it") == "after it"
 
 
-@case("what it does later changes nothing: a late answer is no second outcome", is_slow=True)
+@case("Ignores a late result from a timed-out task", is_slow=True)
 def late_answer(desk: Desk, folder: Path) -> None:
     seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
     assert desk.outcome(seq).status is Status.TIMED_OUT
@@ -44,7 +44,7 @@ def late_answer(desk: Desk, folder: Path) -> None:
     assert desk.doubled == []
 
 
-@case("a running task can be cancelled")
+@case("Cancels a running task")
 def cancel(desk: Desk, folder: Path) -> None:
     seq = desk.offer("wait", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
@@ -52,7 +52,7 @@ def cancel(desk: Desk, folder: Path) -> None:
     assert desk.outcome(seq).status is Status.CANCELLED
 
 
-@case("a waiting task can be cancelled and never begins")
+@case("Cancels a queued task before it starts")
 def cancel_waiting(desk: Desk, folder: Path) -> None:
     go = folder / "go"
     running = [desk.offer("alone", str(folder / f"started {n}"), str(go)) for n in range(3)]
@@ -64,7 +64,7 @@ def cancel_waiting(desk: Desk, folder: Path) -> None:
     assert not (folder / "started 2").exists()
 
 
-@case("a task that heeds no cancellation is ended with its process, if that is asked for")
+@case("Can kill a task that ignores cancellation")
 def cancel_deaf(desk: Desk, folder: Path) -> None:
     seq = desk.offer("stubborn", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
@@ -73,7 +73,7 @@ def cancel_deaf(desk: Desk, folder: Path) -> None:
     assert desk.value("echo", "after it") == "after it"
 
 
-@case("the context says that a task was told to stop")
+@case("Sets the context's cancellation flag")
 def cancelled_flag(desk: Desk, folder: Path) -> None:
     seq = desk.offer("look_up", str(folder / "started"))
     await_file(folder / "started")

@@ -37,13 +37,13 @@ def python(module: str, form: Form) -> Callable[[], Source]:
     return lambda: Source(name=f"contract {form}", parts=(f"tests.contracts.runners.{module}",), form=form)
 
 
-KILLED = "its process is killed, so nothing can come later"
-AS_TEXT = "sent as text, as JSON has no such type"
-NOT_IN_JSON = "JSON cannot say it: the task fails for good and names it"
-ELSEWHERE = "it happens in the service, where no runner sees it"
-NOT_TOLD = "a service is told nothing once it has the request; its answer is not waited for any more"
-NO_CHECK = "a service runs at least once; a Python handler that calls it can have `checks.http`"
-DROPPED = "a service is another's program: see what holds for it below"
+KILLED = "The process is killed, so there can be no late result."
+AS_TEXT = "Sent as a string, because JSON has no such type."
+NOT_IN_JSON = "JSON cannot represent the value. The task fails permanently, and the error names the value."
+ELSEWHERE = "The node cannot observe this inside the service."
+NOT_TOLD = "The node cannot signal the service. It only stops waiting for the response."
+NO_CHECK = "HTTP handlers have no checks. Call the service from a Python handler with `checks.http`."
+DROPPED = "The node does not control the service's process. See the next table."
 RUNNERS = {
     runner.name: runner
     for runner in (
@@ -56,9 +56,9 @@ RUNNERS = {
             start=local(c_source),
             excused={
                 "late_answer": KILLED,
-                "trace": "C keeps no trace of where an error came from",
-                "fault": "C has no types of errors; `QUORATE_NEVER` and `QUORATE_LATER` say what follows",
-                "printed": "`printf` writes where the node's own process does; `context->log` is kept",
+                "trace": "C errors have no stack trace.",
+                "fault": "C has no error types. Return `QUORATE_NEVER` or `QUORATE_LATER` to control retries.",
+                "printed": "`printf` writes to the node's own output. Use `context->log` instead.",
             },
         ),
         Runner(
@@ -71,12 +71,12 @@ RUNNERS = {
                 "moments": AS_TEXT,
                 "decimals": AS_TEXT,
                 "uuids": AS_TEXT,
-                "mixtures": "JSON has fewer types",
-                "mixed_arguments": "a JSON body is a list or has names: the task fails for good and says so",
-                "named_context": "its URL says which handler is meant",
+                "mixtures": "JSON supports only some of these types.",
+                "mixed_arguments": "A JSON body is either an array or an object, so the task fails permanently.",
+                "named_context": "The URL identifies the handler.",
                 "trace": ELSEWHERE,
-                "fault": "the status of the answer says what follows",
-                "missing_argument": "only the service knows what it needs; what it answers stands in the error",
+                "fault": "The HTTP status code controls retries.",
+                "missing_argument": "The service validates the arguments. Its response is included in the error.",
                 "crash": DROPPED,
                 "after_a_crash": DROPPED,
                 "check": NO_CHECK,
@@ -92,7 +92,7 @@ RUNNERS = {
                 "cpu_time": ELSEWHERE,
                 "logged": ELSEWHERE,
                 "printed": ELSEWHERE,
-                "progress": "an answer comes once, at the end",
+                "progress": "The service sends a single response, so it cannot report progress.",
             },
         ),
         Runner(name="remote Python", start=remote(python_worker), excused={"late_answer": KILLED}),

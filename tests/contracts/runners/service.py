@@ -13,35 +13,35 @@ SAMPLES = 80  # enough for a label, see executor/labels
 NAP_MS = 12  # of a wait, what threads wait for the interpreter on a busy machine is taken off: some milliseconds
 
 
-@case("what a handler declares is known to the node")
+@case("Reports handler options to the node")
 def options(desk: Desk, folder: Path) -> None:
     declared = desk.executor.handlers
     assert declared["limited"].timeout_s == 0.3
     assert declared["alone"].max_running == 1
 
 
-@case("and what it promises, and its check")
+@case("Reports the guarantee and check to the node")
 def promises(desk: Desk, folder: Path) -> None:
     declared = desk.executor.handlers
     assert declared["pay"].guarantee is Guarantee.EXACTLY_ONCE
     assert declared["pay"].check is not None
 
 
-@case("wall time is measured")
+@case("Measures wall-clock time")
 def measurement(desk: Desk, folder: Path) -> None:
     idle = desk.run("nap", 60)
     assert idle.wall_s >= 0.055
     assert idle.cpu_s < 0.03
 
 
-@case("and the time that the handler computes")
+@case("Measures CPU time")
 def cpu_time(desk: Desk, folder: Path) -> None:
     busy = desk.run("burn", 60)
     assert busy.wall_s >= 0.055
     assert busy.cpu_s >= 0.04
 
 
-@case("what waits is told from what computes, and labelled so")
+@case("Classifies handlers as I/O-bound or CPU-bound")
 def label(desk: Desk, folder: Path) -> None:
     seqs = desk.offer_many("nap", [(NAP_MS,)] * SAMPLES)
     for seq in seqs:
@@ -51,7 +51,7 @@ def label(desk: Desk, folder: Path) -> None:
     assert learnt.samples >= SAMPLES / 2, learnt
 
 
-@case("what is logged is kept with the task")
+@case("Saves log output with the task")
 def logged(desk: Desk, folder: Path) -> None:
     outcome = desk.run("speak", "good morning")
     assert outcome.status is Status.DONE
@@ -59,14 +59,14 @@ def logged(desk: Desk, folder: Path) -> None:
     assert "logged good morning" in outcome.output
 
 
-@case("what is printed is kept with the task")
+@case("Saves printed output with the task")
 def printed(desk: Desk, folder: Path) -> None:
     outcome = desk.run("speak", "good morning")
     assert outcome.output is not None
     assert "printed good morning" in outcome.output
 
 
-@case("progress is told while the task runs")
+@case("Reports progress while the task runs")
 def progress(desk: Desk, folder: Path) -> None:
     seq = desk.offer("report", str(folder / "go"))
     desk.until(lambda: any(each.seq == seq for each in desk.progress), "no progress came")
@@ -76,7 +76,7 @@ def progress(desk: Desk, folder: Path) -> None:
     assert (told.done, told.total, told.note) == (1.0, 3.0, "one of three")
 
 
-@case("max_running holds")
+@case("Enforces `max_running`")
 def max_running(desk: Desk, folder: Path) -> None:
     seqs = [desk.offer("alone", str(folder / f"started {n}"), str(folder / f"go {n}")) for n in range(2)]
     await_file(folder / "started 0")
@@ -88,7 +88,7 @@ def max_running(desk: Desk, folder: Path) -> None:
     assert [desk.outcome(seq).status for seq in seqs] == [Status.DONE, Status.DONE]
 
 
-@case("a slow handler gets no more than it can take; the rest waits with the executor and can be taken back")
+@case("Applies backpressure; unsent tasks can be withdrawn")
 def slow_consumer(desk: Desk, folder: Path) -> None:
     payload = "x" * 100_000
     seqs = [desk.offer("alone", str(folder / f"started {n}"), str(folder / "go"), payload) for n in range(100)]

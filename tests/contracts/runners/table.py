@@ -34,7 +34,7 @@ def render(cases: Iterable[Case], runners: Iterable[Runner], results: Results) -
 
 def _rows(cases: Iterable[Case], runners: Sequence[Runner], results: Results, notes: dict[str, int]) -> list[str]:
     return [
-        f"\n| | {' | '.join(runner.name for runner in runners)} |",
+        f"\n| Behavior | {' | '.join(runner.name for runner in runners)} |",
         "|---" * (len(runners) + 1) + "|",
         *(
             f"| {case.says} | {' | '.join(_cell(case, runner, results, notes) for runner in runners)} |"

@@ -49,54 +49,54 @@ def _comes_back(desk: Desk, *values: object) -> None:
         assert type(back) is type(value)
 
 
-@case("None, True and False")
+@case("Passes `None`, `True` and `False`")
 def constants(desk: Desk, folder: Path) -> None:
     _comes_back(desk, None, True, False)
 
 
-@case("integers of 64 bits, with and without a sign")
+@case("Passes signed and unsigned 64-bit integers")
 def integers(desk: Desk, folder: Path) -> None:
     _comes_back(desk, 0, -1, 127, 128, -129, 65_536, 2**31, -(2**31) - 1, 2**63 - 1, -(2**63), 2**63, 2**64 - 1)
 
 
-@case("floats")
+@case("Passes floats")
 def floats(desk: Desk, folder: Path) -> None:
     _comes_back(desk, 0.1, -1e300, 5e-324)
     assert math.copysign(1.0, desk.value("echo", -0.0)) == -1.0
 
 
-@case("infinity and not-a-number")
+@case("Passes infinity and NaN")
 def no_numbers(desk: Desk, folder: Path) -> None:
     _comes_back(desk, math.inf, -math.inf)
     assert math.isnan(desk.value("echo", math.nan))
 
 
-@case("text of any script")
+@case("Passes Unicode strings")
 def texts(desk: Desk, folder: Path) -> None:
     _comes_back(desk, "", "naïve", "任务", "\U0001f680 and \x00", "x" * 70_000)
 
 
-@case("bytes")
+@case("Passes bytes")
 def byte_strings(desk: Desk, folder: Path) -> None:
     _comes_back(desk, b"", bytes(range(256)), b"\xff" * 70_000)
 
 
-@case("lists within lists")
+@case("Passes nested lists")
 def lists(desk: Desk, folder: Path) -> None:
     _comes_back(desk, [], [1, [2.5, ["three", ["4", None]]]], list(range(70_000)))
 
 
-@case("maps with names as keys")
+@case("Passes maps with string keys")
 def maps(desk: Desk, folder: Path) -> None:
     _comes_back(desk, {}, {"a": 1, "b": {"c": [1, 2]}}, {str(n): n for n in range(20)})
 
 
-@case("maps with numbers as keys")
+@case("Passes maps with integer keys")
 def numbered_maps(desk: Desk, folder: Path) -> None:
     _comes_back(desk, {1: "one", -2: "two"}, {"a": {1: [2]}})
 
 
-@case("moments with their time zone")
+@case("Passes timezone-aware datetimes")
 def moments(desk: Desk, folder: Path) -> None:
     india = timezone(timedelta(hours=5, minutes=30))
     moment = datetime(2026, 12, 31, 23, 59, 58, 123_456, tzinfo=UTC)
@@ -105,23 +105,23 @@ def moments(desk: Desk, folder: Path) -> None:
         assert desk.value("echo", value).utcoffset() == value.utcoffset()
 
 
-@case("decimal numbers, digit by digit")
+@case("Passes decimals without losing precision")
 def decimals(desk: Desk, folder: Path) -> None:
     for text in ("0.10", "-12345678901234567890.123456789", "1E+3", "0E-7"):
         assert str(desk.value("echo", Decimal(text))) == text
 
 
-@case("UUIDs")
+@case("Passes UUIDs")
 def uuids(desk: Desk, folder: Path) -> None:
     _comes_back(desk, uuid.UUID("12345678-1234-5678-9abc-def012345678"), uuid.UUID(int=2**128 - 1))
 
 
-@case("any mixture of them, as Hypothesis finds it")
+@case("Passes random combinations of all these types")
 def mixtures(desk: Desk, folder: Path) -> None:
     _all_come_back(desk, MIXTURES)
 
 
-@case("any mixture of numbers, text, lists and maps by name")
+@case("Passes random combinations of JSON types")
 def plain_mixtures(desk: Desk, folder: Path) -> None:
     _all_come_back(desk, PLAIN_MIXTURES)
 
@@ -136,40 +136,40 @@ def _all_come_back(desk: Desk, mixtures: st.SearchStrategy[object]) -> None:
     come_back()
 
 
-@case("arguments by position or by name")
+@case("Accepts positional or keyword arguments")
 def named_arguments(desk: Desk, folder: Path) -> None:
     assert desk.value("join", "a", "b") == "a-b"
     assert desk.value("join", right="b", left="a") == "a-b"
 
 
-@case("some by position and others by name")
+@case("Accepts both kinds of arguments in one call")
 def mixed_arguments(desk: Desk, folder: Path) -> None:
     assert desk.value("join", "a", right="b") == "a-b"
 
 
-@case("a payload as large as it may be, both ways")
+@case("Accepts arguments and results of the maximum size")
 def big_payload(desk: Desk, folder: Path) -> None:
     _comes_back(desk, "x" * (PAYLOAD_BYTES_MAX - ROOM_BYTES))
 
 
-@case("no result at all")
+@case("Allows a handler to return nothing")
 def no_result(desk: Desk, folder: Path) -> None:
     assert desk.run("nothing").result is None
 
 
-@case("the handler is told key and attempt")
+@case("Provides the task key and attempt number")
 def context(desk: Desk, folder: Path) -> None:
     outcome = desk.outcome(desk.offer("about", attempt=3))
     assert outcome.status is Status.DONE
     assert decode_value(outcome.result or b"")[:2] == [outcome.key, 3]
 
 
-@case("and its own name and the kind")
+@case("Provides the handler name and task kind")
 def named_context(desk: Desk, folder: Path) -> None:
     assert desk.value("about")[2:] == ["about", ""]
 
 
-@case("and the trace in which it was submitted")
+@case("Provides the trace context")
 def submitted_trace(desk: Desk, folder: Path) -> None:
     for trace in ("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ""):
         assert decode_value(desk.outcome(desk.offer("traced", trace=trace)).result or b"") == trace

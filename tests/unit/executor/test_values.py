@@ -69,11 +69,11 @@ def _became(given: Any, travel: Callable[[Any], Any]) -> str:
         arrived = travel(given)
     except PayloadError:
         return "refused"
-    return "the same" if type(arrived) is type(given) and arrived == given else f"`{arrived!r}`"
+    return "unchanged" if type(arrived) is type(given) and arrived == given else f"`{arrived!r}`"
 
 
 def table() -> str:
-    rows = ["| given | as an argument | as a return value |", "|---|---|---|"]
+    rows = ["| Value | As an argument | As a return value |", "|---|---|---|"]
     for name, given in VALUES.items():
         argument = _became(given, lambda value: decode_arguments(encode_arguments([value], {}))[0][0])
         returned = _became(given, lambda value: decode_value(encode_value(value)))
