@@ -16,7 +16,7 @@ from typing import Any
 
 from quorate.executor.errors import ExecutorStopped, HandlerError, PayloadError, TaskDied, TaskFailed, TaskTimedOut
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.handlers.registry import registered
+from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.payload import decode_value
 from quorate.executor.task import Outcome, Status
 
@@ -63,7 +63,7 @@ def locate(function: Callable[..., Any]) -> SubmittedFunction:
         )
     module, file = _importable(module, place)
     name = f"{module}:{place}"
-    for known in registered().values():
+    for known in RunnableHandlers().values():
         if known.function is function:
             return SubmittedFunction(
                 name=name, module=module, file=file, declaration=replace(known.declaration, name=name)

@@ -11,7 +11,7 @@ from typing import Any
 from quorate.executor.engine.intake import Intake
 from quorate.executor.errors import ExecutorError, ExecutorStopped
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.handlers.registry import registered
+from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.payload import encode_arguments
 from quorate.executor.submission import SubmittedFunction, TaskFuture, locate
 from quorate.executor.task import Outcome, Status, Task
@@ -68,7 +68,7 @@ class SubmittedRuns:
     def _name(self, function: Callable[..., Any], found: SubmittedFunction) -> str:
         """The handler's name, if the function is one that runners know; else one for the function itself."""
         if function not in self._functions:
-            for name, known in registered().items():
+            for name, known in RunnableHandlers().items():
                 if known.function is function and name in self._handlers:
                     return name
             self._add(found)  # before another thread finds it in `_functions`, and offers a task of it

@@ -23,7 +23,7 @@ import inspect
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from quorate.executor.context import Context
@@ -33,7 +33,7 @@ from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.payload import decode_value, encode_arguments, encode_value
 from quorate.executor.task import Answer, CheckResult, Progress, Sample
 from quorate.executor.worker_process.call_here import call_here
-from quorate.executor.worker_process.calls import HandlerCall, InvalidCall
+from quorate.executor.worker_process.calls import HandlerCall, InvalidCall, require_finished
 from quorate.executor.worker_process.check_call import check_as_handler
 from quorate.executor.worker_process.meter import Meter
 from quorate.executor.worker_process.output import Capture, Output
@@ -86,11 +86,15 @@ def run(
         with _kept(capture):
             meter.begin()
             try:
-                value = call_here(call, function, limit_s, positional, named)
+                value = call_here(call, call.function, limit_s, positional, named)
             finally:
                 sample = meter.end(io_s=context.io_s)
     finally:
         meter.close()
+    try:
+        require_finished(call.handler, value)
+    except InvalidCall as unfinished:
+        raise HandlerError(str(unfinished)) from None
     return Ran(
         value=decode_value(encode_value(value)), progress=tuple(reports), output=capture.take() or "", sample=sample
     )
@@ -128,7 +132,8 @@ def check(
 def _registered(function: Callable[..., Any]) -> RegisteredHandler:
     for each in registered().values():
         if qualified_name(each.function) == qualified_name(function):
-            return each
+            is_async = inspect.iscoroutinefunction(function)  # a decorator above @handler may change it
+            return replace(each, function=function, declaration=replace(each.declaration, is_async=is_async))
     signature = inspect.signature(function)
     return RegisteredHandler(
         declaration=Handler(

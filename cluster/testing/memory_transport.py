@@ -23,6 +23,7 @@ from quorate.cluster.testing.task_runs import Steps, TaskRuns, drive, drive_awai
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Handler
+from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.handlers.registry import registered
 
 ADDRESS = "memory:1"
@@ -32,7 +33,7 @@ class _Declared(Mapping[str, Handler]):
     """The handlers of this process, also those that are declared later."""
 
     def __getitem__(self, name: str) -> Handler:
-        return registered()[name].declaration
+        return RunnableHandlers()[name].declaration
 
     def __iter__(self) -> Any:
         return iter(registered())

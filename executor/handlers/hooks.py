@@ -11,6 +11,7 @@ hook, so nothing may depend on one for correctness.
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -76,4 +77,8 @@ def stop_hooks() -> Sequence[Callable[[], Any]]:
 def _add(hooks: dict[str, Any], decorator: str, function: Callable[..., Any]) -> None:
     if not callable(function):
         raise HandlerError(f"@{decorator} was put on {function!r}, which cannot be called")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise HandlerError(
+            f"@{decorator} was put on the generator {qualified_name(function)}, whose body would never run; use a function without yield"
+        )
     hooks[qualified_name(function)] = function

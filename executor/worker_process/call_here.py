@@ -12,17 +12,16 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from contextvars import copy_context
 from types import FrameType
 from typing import Any
 
 from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, TaskCancelled, TimeLimitExceeded
-from quorate.executor.handlers.registry import registered
+from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.task import Outcome, Status, Task
 from quorate.executor.worker_process.calls import Calls, HandlerCall, ending, result_bytes
+from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.traced_call import traced
 
 LEAST_S = 0.001  # of a timer that was set before: 0 would switch it off
@@ -67,7 +66,7 @@ def _begin(task: Task) -> tuple[HandlerCall, Context]:
     context = Context(
         key=task.key, attempt=task.attempt, handler=task.handler, kind=task.kind, trace=task.trace, lost_attempts=lost
     )
-    return Calls(registered()).find(task.handler, task.kind), context
+    return Calls(RunnableHandlers()).find(task.handler, task.kind), context
 
 
 def _failed(call: HandlerCall | None, task: Task, error: BaseException) -> Outcome:
@@ -85,19 +84,9 @@ def call_here(
 ) -> Any:
     """What `function` returns; a coroutine is run to its end. Raises what it raises, and TimeLimitExceeded."""
     if call.is_async:
-        return _run_loop(lambda: asyncio.run(_limited(call, function, limit_s, args, kwargs)))
+        return in_new_loop(_limited(call, function, limit_s, args, kwargs))
     with _interrupted_after(limit_s, call.handler):
         return function(*args, **kwargs)
-
-
-def _run_loop(run: Callable[[], Any]) -> Any:
-    """In this thread; where one runs already, say in a test that is a coroutine, in another one."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return run()
-    with ThreadPoolExecutor(1, thread_name_prefix="quorate-coroutine") as pool:
-        return pool.submit(copy_context().run, run).result()
 
 
 async def _limited(

@@ -22,6 +22,7 @@ from quorate.executor.payload import decode_arguments, encode_arguments, encode_
 from quorate.executor.retries import MISFIT, class_names
 from quorate.executor.task import Fault, Status
 from quorate.executor.worker_process.check_call import check_as_handler
+from quorate.executor.worker_process.lazy_results import running_to_end, unfinished_work
 from quorate.executor.worker_process.meter import Pace
 from quorate.executor.worker_process.submitted_functions import SubmittedFunctions
 from quorate.executor.worker_process.task_context import TaskContext
@@ -55,6 +56,10 @@ class TaskExpired(InvalidCall):
     """The task did not begin, because it was too late for it."""
 
 
+class UnfinishedWork(InvalidCall):
+    """The handler returned work that has not run and that the worker cannot run."""
+
+
 class HandlerCall:
     """What all tasks of one (handler, kind) share. `is_plain`: it gets nothing but its arguments, and has no time limit. `interrupt`: of a
     foreign handler, which no exception reaches."""
@@ -62,9 +67,9 @@ class HandlerCall:
     def __init__(self, registered: RegisteredHandler, handler: str) -> None:
         self.registered = registered
         self.handler = handler
-        self.function: Callable[..., Any] = registered.function
         self.interrupt = None if registered.foreign is None else registered.foreign.interrupt
         self.is_async = registered.declaration.is_async
+        self.function = running_to_end(registered.function, is_async=self.is_async)
         self.timeout_s = registered.declaration.timeout_s
         self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
         self.pace = Pace()
@@ -197,14 +202,26 @@ class Calls:
 
 
 def result_bytes(name: str, value: object) -> bytes | None:
-    """The value as it travels, None for None. One that cannot be sent is no failure: the handler has had its effect."""
+    """Return the encoded result, or None for None. A value that cannot be encoded is not a failure, as the handler has had its effect.
+
+    Raises `UnfinishedWork` if the value shows that the effect is still to come.
+    """
     if value is None:
         return None
     try:
         return encode_value(value)
     except Exception as error:  # its own code is asked, too
+        require_finished(name, value)
         why = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
         return encode_lost(clean(f"what {name!r} returned cannot be sent: {why}"))
+
+
+def require_finished(name: str, value: object) -> None:
+    """Raise `UnfinishedWork` if the return value of the handler `name` contains work that has not run."""
+    if (work := unfinished_work(value)) is not None:
+        raise UnfinishedWork(
+            f"handler {name!r} returned {work}, so the task is not done; await or run that work inside the handler"
+        ) from None
 
 
 def ending(

@@ -131,7 +131,7 @@ class CoroutineTask:
     def send_result(self) -> None:
         results, sample, output = self._loop.services.results, self._sample, self.capture.take()
         if self._error is None:
-            results.succeed(self.number, self.fields[3], self._value, sample, output)
+            results.succeed(self.number, self.fields, self._value, sample, output)
         else:
             why = self.interrupted if isinstance(self._error, asyncio.CancelledError) else None
             results.fail(self.number, self.fields, self.call, self._error, why, sample, output)

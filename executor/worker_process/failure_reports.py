@@ -5,7 +5,6 @@ Error trackers send over the network: no task waits for that. What cannot be tol
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import queue
 import sys
@@ -23,6 +22,7 @@ from quorate.executor.handlers.hooks import failure_hooks
 from quorate.executor.handlers.registry import qualified_name
 from quorate.executor.retries import MISFIT
 from quorate.executor.task import Fault, Status
+from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.output import Output
 
 WAITING_MAX = 100
@@ -84,12 +84,8 @@ class FailureReports:
         try:
             told = hook(failure)
             if inspect.isawaitable(told):
-                asyncio.run(_finish(told))
+                in_new_loop(told)
         except BaseException:
             print(f"@on_failure {qualified_name(hook)} failed:", file=sys.stderr)
             traceback.print_exc()
         capture.take()
-
-
-async def _finish(told: Any) -> None:
-    await told

@@ -8,10 +8,11 @@ import traceback
 from collections.abc import Mapping
 from typing import assert_never
 
-from quorate.executor.errors import HandlerLoadError
+from quorate.executor.errors import HandlerError, HandlerLoadError
 from quorate.executor.handlers.check_option import load_check
 from quorate.executor.handlers.hooks import load_hooks
-from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+from quorate.executor.handlers.outer_decorators import RunnableHandlers
+from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.handlers.source import PATH, Kind, Source
 
 
@@ -57,10 +58,14 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
             hook()
         except BaseException as error:
             raise HandlerLoadError(f"handlers cannot be loaded by {qualified_name(hook)}: {reason(error)}") from error
-    found = registered()
+    found = RunnableHandlers()
     if source.parts and not found:
         raise HandlerLoadError(f"no handler is declared in {', '.join(source.parts)}; put @handler on a function")
-    for name, one in tuple(found.items()):  # the module of a check may declare more
+    try:
+        declared = dict(found)  # a copy, as the module of a check may declare more
+    except HandlerError as error:
+        raise HandlerLoadError(str(error)) from None
+    for name, one in declared.items():
         if one.check is not None:
             load_check(name, one.check)
     return found

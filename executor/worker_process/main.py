@@ -7,7 +7,6 @@ stop hooks run, and the process ends.
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 import contextlib
 import faulthandler
@@ -32,6 +31,7 @@ from quorate.executor.task import Form
 from quorate.executor.worker_process.calls import Calls, clean
 from quorate.executor.worker_process.failure_reports import FailureReports
 from quorate.executor.worker_process.fork_guard import ForkGuard
+from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.lease_watch import LeaseWatch
 from quorate.executor.worker_process.loading import load, reason
 from quorate.executor.worker_process.loop_form import LoopForm
@@ -76,7 +76,7 @@ def main(spec: WorkerSpec) -> int:
             fork_guard=ForkGuard((data, control), on_copy=task_log.in_copy),
         )
         form = _form(spec, services)
-        wait_for = _wait_for if isinstance(form, ThreadsForm) else form.wait_for
+        wait_for = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
         _run_start_hooks(wait_for)
         task_log.join()
     except HandlerLoadError as error:
@@ -101,13 +101,6 @@ def _form(spec: WorkerSpec, services: Services) -> ProcessForm | ThreadsForm | L
             return ThreadsForm(services, slots=spec.slots)
         case Form.LOOP:
             return LoopForm(services, slots=spec.slots)
-
-
-def _wait_for(awaitable: Any) -> object:
-    async def run() -> object:
-        return await awaitable
-
-    return asyncio.run(run())
 
 
 def _run_start_hooks(wait_for: Callable[[Any], object]) -> None:

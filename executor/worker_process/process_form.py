@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterator
 from typing import Any
 
 from quorate.executor.task import Sample
 from quorate.executor.waiting import tell_waiting_by
 from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall
+from quorate.executor.worker_process.lazy_results import await_with
 from quorate.executor.worker_process.main_thread_interrupt import INTERRUPTED, INTERRUPTS, MainThreadInterrupt
 from quorate.executor.worker_process.meter import Meter
 from quorate.executor.worker_process.result_sender import FLUSH_BYTES
@@ -48,6 +49,7 @@ class ProcessForm:
         self._sample: Sample | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         tell_waiting_by(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
+        await_with(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:
         """Runs what comes until there is no more."""
@@ -156,7 +158,7 @@ class ProcessForm:
                     done.append(number)
                 else:
                     sample, self._sample = self._sample, None
-                    results.succeed(number, name, value, sample, capture.take())
+                    results.succeed(number, task, value, sample, capture.take())
             except BaseException as error:
                 if fork_guard.is_copy:
                     fork_guard.leave()  # before anything that is shared is touched
@@ -175,7 +177,7 @@ class ProcessForm:
         try:
             interrupt.limit(call.timeout_s, call.interrupt)
             if call.is_async:
-                return self.wait_for(self._coroutine(function, args, kwargs))
+                return self.wait_for(self._interruptible(function(*args, **kwargs)))
             return function(*args, **kwargs)
         finally:
             if fork_guard.is_copy:
@@ -186,10 +188,10 @@ class ProcessForm:
                 call.pace.learn(self._sample, time.monotonic())
             context.end()
 
-    async def _coroutine(self, function: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+    async def _interruptible(self, awaitable: Awaitable[Any]) -> Any:
         """Raises the interrupt that the coroutine was cancelled for."""
         number = self._interrupt.running
-        task: asyncio.Task[Any] = asyncio.ensure_future(function(*args, **kwargs))
+        task: Any = asyncio.ensure_future(awaitable)
         self._interrupt.attach((asyncio.get_running_loop(), task))
         try:
             return await task

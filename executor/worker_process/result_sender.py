@@ -14,7 +14,14 @@ from typing import Any
 
 from quorate.executor.ipc.frames import encode_frame
 from quorate.executor.task import Fault, Sample, Status
-from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall, Interrupt, ending, result_bytes
+from quorate.executor.worker_process.calls import (
+    NO_ARGUMENTS,
+    HandlerCall,
+    Interrupt,
+    UnfinishedWork,
+    ending,
+    result_bytes,
+)
 from quorate.executor.worker_process.failure_reports import FailureReports
 
 FLUSH_BYTES = 1_000_000
@@ -55,14 +62,19 @@ class ResultSender:
         fields = None if sample is None else list(sample)
         self.ended.append([number, status.value, result, error, trace, fields, output, fault])
 
-    def succeed(self, number: int, name: str, value: object, sample: Sample | None, output: str | None) -> None:
-        """The handler of this name returned `value`."""
+    def succeed(self, number: int, task: list[Any], value: object, sample: Sample | None, output: str | None) -> None:
+        """Report that the task's handler returned `value`."""
         if value is None and output is None:
             if sample is not None:
                 self.samples.append([number, *sample])
             self.done.append(number)
             return
-        self.end(number, Status.DONE, result=result_bytes(name, value), sample=sample, output=output)
+        try:
+            result = result_bytes(task[3], value)
+        except UnfinishedWork as error:
+            self.fail(number, task, None, error, None, sample, output)
+        else:
+            self.end(number, Status.DONE, result=result, sample=sample, output=output)
 
     def fail(
         self,

@@ -127,7 +127,7 @@ class TaskThread:
             return
         results, output = self._services.results, self.capture.take()
         if error is None:
-            results.succeed(number, task[3], value, self._sample, output)
+            results.succeed(number, task, value, self._sample, output)
         else:
             why = self.interrupted if isinstance(error, INTERRUPTED) else None
             results.fail(number, task, self.call, error, why, self._sample, output)

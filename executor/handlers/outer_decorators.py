@@ -1,0 +1,84 @@
+"""Applies the decorators that are written above `@handler`.
+
+`@handler` registers the function that it is given, so it cannot see a decorator above it. Once the module is loaded, the function's name
+is bound to the outermost wrapper, which is what a direct call runs. Tasks run the same wrapper.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import sys
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.parameters import parameters_of
+from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+
+LAYERS_MAX = 8  # of wrappers, and of the helper functions inside them
+
+
+class RunnableHandlers(Mapping[str, RegisteredHandler]):
+    """A live view of the handlers declared in this process, each with all its decorators.
+
+    Looking up a handler raises `HandlerError` if the decorator above it cannot be applied.
+    """
+
+    def __getitem__(self, name: str) -> RegisteredHandler:
+        return _with_outer_decorators(registered()[name])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(registered())
+
+    def __len__(self) -> int:
+        return len(registered())
+
+
+def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
+    inner = declared.function
+    outer = _bound_to_name_of(inner)
+    if outer is inner or not callable(outer) or not _wraps(outer, inner):
+        return declared
+    if any(other.function is outer for other in registered().values()):
+        return declared  # the wrapper is a handler of its own
+    if not (inspect.isroutine(outer) or hasattr(outer, "__wrapped__")):
+        raise HandlerError(
+            f"handler {declared.declaration.name!r}: the decorator above @handler replaces {qualified_name(inner)} with a "
+            f"{type(outer).__name__} object, and tasks would bypass it; put @handler first, or declare a separate function as the handler"
+        )
+    declaration = replace(
+        declared.declaration, is_async=inspect.iscoroutinefunction(outer), parameters=parameters_of(outer)
+    )
+    return replace(declared, function=outer, declaration=declaration)
+
+
+def _bound_to_name_of(function: object) -> object:
+    found: object = sys.modules.get(getattr(function, "__module__", None) or "")
+    for part in getattr(function, "__qualname__", "").split("."):
+        found = getattr(found, part, None)
+    return found
+
+
+def _wraps(outer: object, inner: object) -> bool:
+    layer, seen = [outer], {id(outer)}
+    for _ in range(LAYERS_MAX):
+        held = {id(each): each for one in layer for each in _held_by(one) if callable(each)}
+        if id(inner) in held:
+            return True
+        layer = [each for number, each in held.items() if number not in seen and not inspect.isclass(each)]
+        seen |= held.keys()
+    return False
+
+
+def _held_by(wrapper: Any) -> Iterator[object]:
+    """Yield the objects that a wrapper may call. Not every decorator uses `functools.wraps`."""
+    if hasattr(wrapper, "__wrapped__"):
+        yield wrapper.__wrapped__
+    elif inspect.isfunction(wrapper):
+        for cell in wrapper.__closure__ or ():
+            with contextlib.suppress(ValueError):  # an empty cell
+                yield cell.cell_contents
+    else:
+        yield from getattr(wrapper, "__dict__", {}).values()
