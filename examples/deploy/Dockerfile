@@ -1,4 +1,4 @@
-# Built where `shop.py` and a checkout of Quorate are
+# Build in a directory that contains `shop.py` and a checkout of Quorate named `quorate`.
 FROM python:3.12-slim
 COPY quorate /src/quorate
 RUN pip install --no-cache-dir /src/quorate && useradd --create-home quorate

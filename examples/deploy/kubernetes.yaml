@@ -1,10 +1,11 @@
+# A three-node cluster. docs/operate/deployment.md lists what to add for production.
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # nodes find each other before they are ready
+  publishNotReadyAddresses: true # nodes must resolve each other before they become ready
   selector: {app: quorate}
   ports:
     - {name: member, port: 7000}
@@ -26,13 +27,13 @@ metadata:
 spec:
   serviceName: quorate
   replicas: 3
-  podManagementPolicy: Parallel # the first leader needs all founders
+  podManagementPolicy: Parallel # the first election needs all initial nodes
   selector: {matchLabels: {app: quorate}}
   template:
     metadata:
       labels: {app: quorate}
     spec:
-      terminationGracePeriodSeconds: 75 # --grace-s and 15 seconds more
+      terminationGracePeriodSeconds: 75 # --grace-s plus 15 seconds
       containers:
         - name: node
           image: registry.example/shop-quorate:1
@@ -63,7 +64,7 @@ spec:
             - {name: tokens, mountPath: /tokens}
       volumes:
         - name: certs
-          secret: {secretName: quorate-certs} # of all three nodes, as `quorate certs` names them, and ca.crt
+          secret: {secretName: quorate-certs} # ca.crt and the three nodes' files from `quorate certs node`
         - name: tokens
           secret: {secretName: quorate-tokens}
   volumeClaimTemplates:

@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Each says in its summary what happened and what to do; docs/operate/monitoring.md explains the metrics.
+# Example Prometheus alert rules for one Quorate cluster.
+# docs/operate/monitoring.md describes the metrics and the failures that these rules do not detect.
 groups:
   - name: quorate
     rules:
@@ -7,30 +8,31 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gives no metrics. Its tasks run on the others while a majority is there."
+          summary: "Cannot scrape {{ $labels.instance }}. Check that the node is running and that the cluster still has a quorum."
 
       - alert: QuorateHasNoLeader
         expr: max(quorate_ledger_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "No node leads, so nothing new is taken. Bring back a majority of the members."
+          summary: "The cluster has no leader and cannot record tasks as executed. Restore a quorum (a majority of the voters)."
 
+      # Fires permanently in a cluster with non-voting nodes. Adapt or remove it there.
       - alert: QuorateMemberIsAway
         expr: max(quorate_members) > min(quorate_members_connected)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A member cannot be reached by another. `quorate nodes` shows which."
+          summary: "A node cannot reach all cluster members. Run `quorate nodes --latency` to find the missing connection."
 
       - alert: QuorateNodeTakesNoWork
         expr: quorate_node_ready == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs and takes no work. Its /readyz says why."
+          summary: "{{ $labels.instance }} is running but not ready. Run `quorate doctor` for the reason."
 
-      # Work waits, nothing runs, nothing is paused.
+      # The lane has queued tasks, runs none, and is not paused.
       - alert: QuorateLaneStalls
         expr: >
           min_over_time(sum by (lane) (quorate_lane_waiting_tasks)[2m:15s]) > 0
@@ -39,14 +41,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Tasks of the lane {{ $labels.lane }} wait and none runs. `quorate lanes --why` tells what the nodes decided."
+          summary: "Lane {{ $labels.lane }} has queued tasks but none is running. Run `quorate lanes --why` to see the scheduling decisions."
 
       - alert: QuorateTasksWaitLong
         expr: max by (lane) (quorate_lane_oldest_waiting_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A task of the lane {{ $labels.lane }} has waited {{ $value | humanizeDuration }}. Add workers, or look what fills the lane."
+          summary: "A task in lane {{ $labels.lane }} has been queued for {{ $value | humanizeDuration }}. Add workers, or find the handler that is filling the lane."
 
       - alert: QuorateHandlerFails
         expr: >
@@ -54,29 +56,29 @@ groups:
           and sum by (handler) (increase(quorate_tasks_failed_total[10m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: "More than half of the runs of {{ $labels.handler }} fail."
+          summary: "More than half of the runs of handler {{ $labels.handler }} are failing. Run `quorate tasks --state failed` to see the errors."
 
       - alert: QuorateTasksDied
         expr: sum by (handler) (increase(quorate_tasks_dead_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Tasks of {{ $labels.handler }} failed for good. `quorate dead list` shows them; retry or discard them."
+          summary: "Tasks of handler {{ $labels.handler }} failed permanently and are in the dead-letter queue. Run `quorate dead list`, then retry or discard them."
 
       - alert: QuorateTasksInDoubt
         expr: max(quorate_tasks_in_doubt) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} tasks wait for a decision whether they had their effect: `quorate doubt list`."
+          summary: "{{ $value }} tasks are in doubt. Run `quorate doubt list`, find out whether each took effect, and resolve it."
 
       - alert: QuorateCertificateEnds
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} runs out in {{ $value | humanizeDuration }}: renew it with `quorate certs`."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it with `quorate certs node`."
 
       - alert: QuorateDiskIsSlow
         expr: rate(quorate_ledger_flush_seconds_sum[5m]) / rate(quorate_ledger_flush_seconds_count[5m]) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A flush of the ledger's disk on {{ $labels.instance }} takes {{ $value | humanizeDuration }}: each task waits for it."
+          summary: "Ledger disk flushes on {{ $labels.instance }} take {{ $value | humanizeDuration }} on average, which can delay tasks. Check the disk of --data-dir."

@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: a lane stalls when tasks wait and none runs, unless it is paused
+  - name: a lane is stalled when it has queued tasks, runs none, and is not paused
     interval: 15s
     input_series:
       - {series: 'quorate_lane_waiting_tasks{lane="cpu-long", instance="n1"}', values: '5x40'}
@@ -21,9 +21,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, lane: cpu-long}
             exp_annotations:
-              summary: "Tasks of the lane cpu-long wait and none runs. `quorate lanes --why` tells what the nodes decided."
+              summary: "Lane cpu-long has queued tasks but none is running. Run `quorate lanes --why` to see the scheduling decisions."
 
-  - name: a cluster without a leader, and one with
+  - name: the leader alert fires only after the cluster loses its leader
     interval: 15s
     input_series:
       - {series: 'quorate_ledger_has_leader{instance="n1"}', values: '1x8 0x20'}
@@ -34,9 +34,9 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "No node leads, so nothing new is taken. Bring back a majority of the members."}
+            exp_annotations: {summary: "The cluster has no leader and cannot record tasks as executed. Restore a quorum (a majority of the voters)."}
 
-  - name: a handler whose runs mostly fail
+  - name: the failure alert fires only for a handler whose runs mostly fail
     interval: 1m
     input_series:
       - {series: 'quorate_tasks_started_total{handler="mail", instance="n1"}', values: '0+10x20'}
@@ -48,4 +48,4 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, handler: mail}
-            exp_annotations: {summary: "More than half of the runs of mail fail."}
+            exp_annotations: {summary: "More than half of the runs of handler mail are failing. Run `quorate tasks --state failed` to see the errors."}
