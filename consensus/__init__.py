@@ -1,7 +1,7 @@
-"""A Raft group that hands out unique keys, says who may run them, and remembers which were executed. Knows nothing of tasks.
+"""A Raft group that issues unique keys, grants claims on them and records which were executed.
 
-Each name is loaded when it is first asked for: who wants a table of the ledger carries neither the Raft library nor cryptography, and
-needs no Linux.
+Start with `KeyService`. The package is independent of tasks and Kafka. Names are imported lazily, so using a ledger
+table loads neither the Raft library nor `cryptography`, and does not require Linux.
 """
 
 from importlib import import_module

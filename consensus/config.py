@@ -37,16 +37,19 @@ class LedgerConfig:
     def __post_init__(self) -> None:
         if not 0 < 3 * self.heartbeat_s < self.election_min_s < self.election_max_s:
             raise Refused(
-                f"heartbeat_s {self.heartbeat_s:g}, election_min_s {self.election_min_s:g}, election_max_s "
-                f"{self.election_max_s:g}: three heartbeats must be shorter than the first, the first than the last"
+                f"invalid election timing (heartbeat_s={self.heartbeat_s:g}, "
+                f"election_min_s={self.election_min_s:g}, election_max_s={self.election_max_s:g}): 0 < 3 * "
+                "heartbeat_s < election_min_s < election_max_s must hold"
             )
         if not self.heartbeat_s < self.leader_fallback_s <= self.election_min_s:
             raise Refused(
-                f"leader_fallback_s {self.leader_fallback_s:g} must lie between heartbeat_s and election_min_s"
+                f"leader_fallback_s must be between heartbeat_s and election_min_s, got {self.leader_fallback_s:g}"
             )
         if not 1 <= self.snapshot_chunk_bytes <= 512 * 1024:
-            raise Refused(f"snapshot_chunk_bytes {self.snapshot_chunk_bytes} must lie between 1 and 524288")
+            raise Refused(f"snapshot_chunk_bytes must be between 1 and 524288, got {self.snapshot_chunk_bytes}")
         if self.lease_s < 4 * self.election_max_s / 2 or self.snapshot_every_s <= 0 or self.kept_entries < 1:
             raise Refused(
-                f"lease_s {self.lease_s:g} must outlast an election; snapshot_every_s and kept_entries are positive"
+                f"lease_s must be at least {2 * self.election_max_s:g} to outlast an election, and "
+                f"snapshot_every_s and kept_entries must be positive; got {self.lease_s:g}, "
+                f"{self.snapshot_every_s:g} and {self.kept_entries}"
             )

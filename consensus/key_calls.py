@@ -1,7 +1,6 @@
-"""The calls of the key service, each in three forms: `claim` waits, `aclaim` is awaited, `claim_future` does neither.
+"""The replicated calls of `KeyService`, each in three forms: `claim`, `aclaim` and `claim_future`.
 
-All end by their deadline: with an answer, `Refused` (it took no effect and will not), or `OutcomeUnknown` (it may have; `repeat` its id).
-What each means is said once, at its future form and in `operations.py`. Answers stand in the order of the keys.
+The blocking form carries the full docstring. `operations.py` turns each call into a ledger command.
 """
 
 from __future__ import annotations
@@ -37,23 +36,53 @@ class KeyCalls:
     _calls: LedgerCalls
 
     def reserve_future(self, count: int, *, timeout_s: float = TIMEOUT_S) -> Future[range]:
-        """`count` keys that are never handed out again. After `OutcomeUnknown` some keys may be lost, never doubled."""
+        """Reserve a block of keys without blocking, and return a future. See `KeyService.reserve`."""
         return self._calls.start(operations.reserve(count), timeout_s)
 
     def reserve(self, count: int, *, timeout_s: float = TIMEOUT_S) -> range:
+        """Reserve a block of keys that no other call will ever get.
+
+        A key is a positive integer. After `OutcomeUnknown`, some keys may remain unused, but none is given out twice.
+
+        Args:
+            count: Number of keys, from 1 to 1,048,576.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The reserved keys, which are consecutive.
+        """
         return self._calls.ask(operations.reserve(count), timeout_s)
 
     async def areserve(self, count: int, *, timeout_s: float = TIMEOUT_S) -> range:
+        """Reserve a block of keys from asyncio code. See `KeyService.reserve`."""
         return await aresult(self.reserve_future(count, timeout_s=timeout_s), timeout_s)
 
     def claim_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[ClaimAnswer]]:
-        """(key, after): the right to run it. `after`: the attempt whose failure produced the record, 0 for its first."""
+        """Claim keys without blocking, and return a future. See `KeyService.claim`."""
         return self._all(operations.claim, arguments.pairs(pairs), timeout_s)
 
     def claim(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[ClaimAnswer]:
+        """Claim the exclusive right to run each key.
+
+        A claim belongs to this node's session. End it with `execute`, `fail`, `release` or `doubt`. If the session
+        closes first, the next node that claims the key gets `ClaimKind.RECOVER`. `lease` says how long this node can
+        rely on its claims.
+
+        Args:
+            pairs: `(key, after)` pairs. `after` is 0 for a first run; for a retry it is the attempt that was passed to
+                `fail`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            One `ClaimAnswer` per pair, in order. The caller holds the claim if the answer's `kind` is in `TAKEN`.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(operations.claim, arguments.pairs(pairs), timeout_s)
 
     async def aclaim(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[ClaimAnswer]:
+        """Claim keys from asyncio code. See `KeyService.claim`."""
         return await aresult(self.claim_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def execute_future(
@@ -63,7 +92,7 @@ class KeyCalls:
         outcome: Outcome | str = Outcome.DONE,
         timeout_s: float = TIMEOUT_S,
     ) -> Future[list[ExecuteAnswer]]:
-        """Keys, or (key, attempt) of claimed ones, executed by majority: final. Safe to repeat."""
+        """Mark keys as executed without blocking, and return a future. See `KeyService.execute`."""
         return self._calls.start_all(_execute_parts(keys, outcome), timeout_s)
 
     def execute(
@@ -73,6 +102,19 @@ class KeyCalls:
         outcome: Outcome | str = Outcome.DONE,
         timeout_s: float = TIMEOUT_S,
     ) -> list[ExecuteAnswer]:
+        """Mark keys as executed. The mark is permanent, and the call is safe to repeat.
+
+        Args:
+            keys: Keys, or `(key, attempt)` pairs for claimed keys, with the attempt from the `ClaimAnswer`.
+            outcome: The `Outcome` to record. A key keeps its first outcome.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            One `ExecuteAnswer` per key, in order.
+
+        Raises:
+            Refused: A key was never reserved, or an attempt was never granted.
+        """
         return self._calls.ask_all(_execute_parts(keys, outcome), timeout_s)
 
     async def aexecute(
@@ -82,144 +124,324 @@ class KeyCalls:
         outcome: Outcome | str = Outcome.DONE,
         timeout_s: float = TIMEOUT_S,
     ) -> list[ExecuteAnswer]:
+        """Mark keys as executed from asyncio code. See `KeyService.execute`."""
         return await aresult(self.execute_future(keys, outcome=outcome, timeout_s=timeout_s), timeout_s)
 
     def release_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
-        """(key, attempt) that was not run is free again. False: it was not this session's claim."""
+        """Give up claims without blocking, and return a future. See `KeyService.release`."""
         return self._all(operations.release, arguments.pairs(pairs), timeout_s)
 
     def release(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
+        """Give up claims on keys that were not run, so that any node can claim them again.
+
+        Args:
+            pairs: `(key, attempt)` pairs, with the attempt from the `ClaimAnswer`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            For each pair, in order, whether it was a claim of this session and is now released.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(operations.release, arguments.pairs(pairs), timeout_s)
 
     async def arelease(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
+        """Give up claims from asyncio code. See `KeyService.release`."""
         return await aresult(self.release_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def fail_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
-        """(key, attempt) ended in failure. Call it only when the retry record (after = attempt) is acknowledged."""
+        """Record failed attempts without blocking, and return a future. See `KeyService.fail`."""
         return self._all(operations.fail, arguments.pairs(pairs), timeout_s)
 
     def fail(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
+        """Record that claimed attempts failed. The next attempt is claimed with `(key, attempt)`.
+
+        Store the retry durably before this call. Afterwards, a claim with the old `after` value gets `ClaimKind.STALE`.
+
+        Args:
+            pairs: `(key, attempt)` pairs, with the attempt from the `ClaimAnswer`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            For each pair, in order, whether it was a claim of this session and has now ended.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(operations.fail, arguments.pairs(pairs), timeout_s)
 
     async def afail(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
+        """Record failed attempts from asyncio code. See `KeyService.fail`."""
         return await aresult(self.fail_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def doubt_future(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> Future[list[int]]:
-        """Claims of this session whose check cannot tell wait for an operator -> those that were this session's."""
+        """Put claimed keys in doubt without blocking, and return a future. See `KeyService.doubt`."""
         return self._all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
 
     def doubt(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Put claimed keys in doubt, because it is unknown whether an earlier attempt had its effect.
+
+        No node can claim a key in doubt until `resolve` is called for it.
+
+        Args:
+            keys: Keys that this session has claimed.
+            why: The reason, for the operator. Long text is truncated.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The keys that were claimed by this session and are now in doubt.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
 
     async def adoubt(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Put claimed keys in doubt from asyncio code. See `KeyService.doubt`."""
         return await aresult(self.doubt_future(keys, why, timeout_s=timeout_s), timeout_s)
 
     def resolve_future(
         self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S
     ) -> Future[list[int]]:
-        """The operator's word on keys in doubt -> those that were in doubt."""
+        """Resolve keys in doubt without blocking, and return a future. See `KeyService.resolve`."""
         return self._all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
 
     def resolve(self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Record an operator's decision about keys in doubt.
+
+        Args:
+            keys: The keys to resolve. Keys that are not in doubt are ignored.
+            decision: `Decision.EXECUTED` marks them as done; `Decision.RETRY` lets them be claimed again.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The keys that were in doubt.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
 
     async def aresolve(self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Resolve keys in doubt from asyncio code. See `KeyService.resolve`."""
         return await aresult(self.resolve_future(keys, decision, timeout_s=timeout_s), timeout_s)
 
     def bind_future(self, value: str, key: int, until_ms: int, *, timeout_s: float = TIMEOUT_S) -> Future[BindAnswer]:
-        """The first key to claim `value` wins it until `until_ms` (since 1970) and until it is executed."""
+        """Bind a unique value to a key without blocking, and return a future. See `KeyService.bind`."""
         return self._calls.start(operations.bind(value, key, until_ms), timeout_s)
 
     def bind(self, value: str, key: int, until_ms: int, *, timeout_s: float = TIMEOUT_S) -> BindAnswer:
+        """Bind a unique value (an idempotency key) to a key, unless the value is already bound.
+
+        The binding lasts until `until_ms` has passed and its key has been executed.
+
+        Args:
+            value: The unique value, at most 1,024 characters.
+            key: A reserved key.
+            until_ms: The earliest end of the binding, in milliseconds since the Unix epoch.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            A `BindAnswer` with the key that owns the value, which is `key` only if the value was free or already bound
+            to it.
+
+        Raises:
+            Refused: The key was never reserved.
+        """
         return self._calls.ask(operations.bind(value, key, until_ms), timeout_s)
 
     async def abind(self, value: str, key: int, until_ms: int, *, timeout_s: float = TIMEOUT_S) -> BindAnswer:
+        """Bind a unique value to a key from asyncio code. See `KeyService.bind`."""
         return await aresult(self.bind_future(value, key, until_ms, timeout_s=timeout_s), timeout_s)
 
     def confirm_future(self, value: str, key: int, *, timeout_s: float = TIMEOUT_S) -> Future[bool]:
-        """The broker has acknowledged the record of `key`. False: `value` is not bound to it any more."""
+        """Confirm a binding without blocking, and return a future. See `KeyService.confirm`."""
         return self._calls.start(operations.confirm(value, key), timeout_s)
 
     def confirm(self, value: str, key: int, *, timeout_s: float = TIMEOUT_S) -> bool:
+        """Record that the work for a bound value has been stored durably, for example in Kafka.
+
+        Later `bind` calls for the value report `confirmed=True`.
+
+        Args:
+            value: The unique value.
+            key: The key that `bind` returned.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            `False` if the value is no longer bound to this key, otherwise `True`.
+        """
         return self._calls.ask(operations.confirm(value, key), timeout_s)
 
     async def aconfirm(self, value: str, key: int, *, timeout_s: float = TIMEOUT_S) -> bool:
+        """Confirm a binding from asyncio code. See `KeyService.confirm`."""
         return await aresult(self.confirm_future(value, key, timeout_s=timeout_s), timeout_s)
 
     def unbind_future(self, value: str, *, timeout_s: float = TIMEOUT_S) -> Future[UnbindAnswer]:
-        """`value` is free before its time is over, if the key that has it was executed. Refused while a member runs version 0.1."""
+        """Free a unique value without blocking, and return a future. See `KeyService.unbind`."""
         return self._calls.start(operations.unbind(value), timeout_s)
 
     def unbind(self, value: str, *, timeout_s: float = TIMEOUT_S) -> UnbindAnswer:
+        """Free a unique value early, provided that its key has been executed.
+
+        Args:
+            value: The unique value.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            An `UnbindAnswer` with the key that owned the value and whether the value is now free.
+
+        Raises:
+            Refused: A member runs version 0.1.
+            NoQuorum: Also if a member has not connected since this node started, because its version is then unknown.
+        """
         return self._calls.ask(operations.unbind(value), timeout_s)
 
     async def aunbind(self, value: str, *, timeout_s: float = TIMEOUT_S) -> UnbindAnswer:
+        """Free a unique value from asyncio code. See `KeyService.unbind`."""
         return await aresult(self.unbind_future(value, timeout_s=timeout_s), timeout_s)
 
     def cancel_future(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> Future[list[CancelAnswer]]:
-        """Keys that are not claimed become executed, with outcome cancelled."""
+        """Cancel keys without blocking, and return a future. See `KeyService.cancel`."""
         return self._all(operations.cancel, arguments.keys(keys), timeout_s)
 
     def cancel(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> list[CancelAnswer]:
+        """Mark keys as executed with the outcome `CANCELLED`, unless they are claimed or already executed.
+
+        Args:
+            keys: The keys to cancel.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            One `CancelAnswer` per key, in order.
+
+        Raises:
+            Refused: A key was never reserved.
+        """
         return self._ask_all(operations.cancel, arguments.keys(keys), timeout_s)
 
     async def acancel(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> list[CancelAnswer]:
+        """Cancel keys from asyncio code. See `KeyService.cancel`."""
         return await aresult(self.cancel_future(keys, timeout_s=timeout_s), timeout_s)
 
     def share_future(self, rows: Sequence[ShareRow], *, timeout_s: float = TIMEOUT_S) -> Future[list[int]]:
-        """As much of each total as is asked for, or what the other nodes leave free of it -> what this node holds, until it asks for less
-        or its session is closed. Refused while a member runs version 0.1."""
+        """Request parts of cluster-wide totals without blocking, and return a future. See `KeyService.share`."""
         return self._calls.start(operations.share(rows), timeout_s)
 
     def share(self, rows: Sequence[ShareRow], *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Request parts of cluster-wide totals, such as a number of connections or calls per minute.
+
+        This node gets the amount that it requests, or as much as the other nodes leave free. It keeps that amount until
+        it requests less or its session closes.
+
+        Args:
+            rows: One `ShareRow` per total.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The amount that this node now holds of each total, in order.
+
+        Raises:
+            Refused: A member runs version 0.1, or 1,000 totals are already in use.
+            NoQuorum: Also if a member has not connected since this node started, because its version is then unknown.
+        """
         return self._calls.ask(operations.share(rows), timeout_s)
 
     async def ashare(self, rows: Sequence[ShareRow], *, timeout_s: float = TIMEOUT_S) -> list[int]:
+        """Request parts of cluster-wide totals from asyncio code. See `KeyService.share`."""
         return await aresult(self.share_future(rows, timeout_s=timeout_s), timeout_s)
 
     def command_future(self, fields: Sequence[Any], *, timeout_s: float = TIMEOUT_S) -> Future[Any]:
-        """A command of one of the service's `tables`, `[opcode, ...]` -> its answer. After `OutcomeUnknown` it may be applied later."""
+        """Apply a command to a custom table without blocking, and return a future. See `KeyService.command`."""
         return self._calls.start(operations.command(fields), timeout_s)
 
     def command(self, fields: Sequence[Any], *, timeout_s: float = TIMEOUT_S) -> Any:
+        """Apply a command to one of the custom `tables` on every member.
+
+        Args:
+            fields: `[opcode, ...]` as plain msgpack data, at most 50,000 bytes when encoded.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The value that the table's `apply` returned.
+
+        Raises:
+            Refused: The table raised `CommandRefused`, or no table has this opcode.
+        """
         return self._calls.ask(operations.command(fields), timeout_s)
 
     async def acommand(self, fields: Sequence[Any], *, timeout_s: float = TIMEOUT_S) -> Any:
+        """Apply a command to a custom table from asyncio code. See `KeyService.command`."""
         return await aresult(self.command_future(fields, timeout_s=timeout_s), timeout_s)
 
     def barrier_future(self, *, timeout_s: float = TIMEOUT_S) -> Future[None]:
-        """Afterwards the local replica shows all that was committed before the call."""
+        """Bring the local replica up to date without blocking, and return a future. See `KeyService.barrier`."""
         return self._calls.start(operations.barrier(), timeout_s)
 
     def barrier(self, *, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until the local replica contains everything that was committed before this call.
+
+        Args:
+            timeout_s: Deadline in seconds.
+        """
         self._calls.ask(operations.barrier(), timeout_s)
 
     async def abarrier(self, *, timeout_s: float = TIMEOUT_S) -> None:
+        """Bring the local replica up to date from asyncio code. See `KeyService.barrier`."""
         await aresult(self.barrier_future(timeout_s=timeout_s), timeout_s)
 
     def flush_future(self, *, timeout_s: float = TIMEOUT_S) -> Future[None]:
-        """Afterwards all that was answered before the call is on the disks of a majority. Of use under sync mode interval only."""
+        """Flush answered calls to disk without blocking, and return a future. See `KeyService.flush`."""
         return self._calls.start(operations.flush(), timeout_s)
 
     def flush(self, *, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until every call that was answered before this one is on the disks of a quorum.
+
+        This is needed only with `SyncMode.INTERVAL`.
+
+        Args:
+            timeout_s: Deadline in seconds.
+        """
         self._calls.ask(operations.flush(), timeout_s)
 
     async def aflush(self, *, timeout_s: float = TIMEOUT_S) -> None:
+        """Flush answered calls to disk from asyncio code. See `KeyService.flush`."""
         await aresult(self.flush_future(timeout_s=timeout_s), timeout_s)
 
     def close_session(self, number: int, *, timeout_s: float = TIMEOUT_S) -> None:
-        """Of another node, when it is proved (by more than its silence) that neither it nor anything that it ran still lives. Safe to
-        repeat."""
+        """Close the session of another node immediately, so that its claims can be taken over before its lease expires.
+
+        Call this only with proof that the node and everything it was running have stopped; an unresponsive node may
+        still be running. The call is safe to repeat.
+
+        Args:
+            number: The session number, from `sessions`.
+            timeout_s: Deadline in seconds.
+        """
         self._calls.ask(operations.close_session(number), timeout_s)
 
     def repeat_future(self, call_id: str, *, timeout_s: float = TIMEOUT_S) -> Future[Any]:
-        """The very call that ended in `OutcomeUnknown` with this id, and its answer: it takes effect once, however often."""
+        """Repeat a call with an unknown outcome without blocking, and return a future. See `KeyService.repeat`."""
         return self._calls.repeat(call_id, timeout_s)
 
     def repeat(self, call_id: str, *, timeout_s: float = TIMEOUT_S) -> Any:
+        """Repeat a call that raised `OutcomeUnknown`. It takes effect once, however often it is repeated.
+
+        Args:
+            call_id: The `call_id` of the exception. It is valid in this process only, for about a minute.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The answer of the original call.
+
+        Raises:
+            OutcomeUnknown: There is still no answer. If the new exception has no `call_id`, read the state instead.
+        """
         return result(self.repeat_future(call_id, timeout_s=timeout_s), timeout_s)
 
     async def arepeat(self, call_id: str, *, timeout_s: float = TIMEOUT_S) -> Any:
+        """Repeat a call with an unknown outcome from asyncio code. See `KeyService.repeat`."""
         return await aresult(self.repeat_future(call_id, timeout_s=timeout_s), timeout_s)
 
     def _ask_all(

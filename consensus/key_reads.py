@@ -30,31 +30,63 @@ class KeyReads:
 
     def _started(self) -> RaftThread:
         if self._raft is None:
-            raise Refused(f"the key service of {self._listen} was not started")
+            raise Refused(
+                f"the key service of {self._listen} was not started: call start() or use it in a with statement"
+            )
         return self._raft
 
     def executed(self, keys: Sequence[int]) -> list[bool]:
+        """Return whether each key has been executed, according to the local replica.
+
+        Args:
+            keys: The keys to look up.
+
+        Returns:
+            One boolean per key, in order.
+        """
         keys = arguments.keys(keys)
         found = self._started().ledger.executed.found(keys)
         return [key in found for key in keys] if found else [False] * len(keys)
 
     def outcome(self, key: int) -> Outcome | None:
-        """None: not executed."""
+        """Return the outcome of a key, according to the local replica.
+
+        Args:
+            key: The key to look up.
+
+        Returns:
+            The `Outcome`, or `None` if the key has not been executed.
+        """
         return self._started().ledger.executed.outcome(arguments.integer("key", key))
 
     def tally(self, keys: Sequence[range]) -> tuple[dict[Outcome, int], list[int]]:
-        """How many of these keys ended how, and those that did not: for a hundred thousand a few milliseconds. Ranges rising, apart."""
+        """Count the outcomes of many keys. This takes a few milliseconds for 100,000 keys.
+
+        Args:
+            keys: Ranges of keys, ascending and not overlapping.
+
+        Returns:
+            The number of keys per `Outcome`, and the list of keys that have not been executed.
+        """
         return self._started().ledger.executed.tally(arguments.bounds(keys))
 
     def high_water(self) -> int:
-        """Every key below was handed out at some time, as far as the local replica knows."""
+        """Return the lowest key that has not been reserved, according to the local replica."""
         return self._started().ledger.blocks.next_key
 
     def shares(self, name: str) -> Mapping[int, Share]:
-        """How much of this total each open session holds, and could use."""
+        """Return how much of a total each open session holds and wants.
+
+        Args:
+            name: The name of the total, as passed to `share`.
+
+        Returns:
+            A `Share` per session number.
+        """
         return self._started().ledger.shares.of(arguments.text("name", name))
 
     def sessions(self) -> list[SessionView]:
+        """Return a `SessionView` for each open session, and for each closed session that still has claims."""
         return [
             SessionView(
                 number=number, node=session.node, open=session.open, renewals=session.renewals, claims=session.claims
@@ -63,32 +95,63 @@ class KeyReads:
         ]
 
     def claims_of(self, session: int) -> list[Claim]:
-        """What stands claimed under this session, open or closed. Looks through all claims."""
+        """Return the claims that a session holds or has put in doubt. This scans all claims.
+
+        Args:
+            session: The number of an open or closed session.
+        """
         return self._started().ledger.claims.of(arguments.integer("session", session))
 
     def recoverable(self) -> list[Claim]:
-        """Claims of closed sessions: a node that claims such a key is answered *recover*. Those in doubt wait for an operator."""
+        """Return the claims of closed sessions.
+
+        Claiming such a key gives `ClaimKind.RECOVER`, unless the key is in doubt.
+        """
         ledger = self._started().ledger
         return [claim for number in ledger.sessions.closed_with_claims() for claim in ledger.claims.of(number)]
 
     def in_doubt(self) -> dict[int, Doubt]:
-        """Key -> why its check could not tell, and since when."""
+        """Return the keys in doubt, each mapped to a `Doubt` with the reason and the time."""
         return self._started().ledger.claims.in_doubt()
 
     def doubts_ended(self) -> int:
-        """It grows whenever a key is not in doubt any more: a cheap question before `claim_of` for each of many."""
+        """Return a counter that increases whenever a key stops being in doubt.
+
+        Poll it to avoid calling `claim_of` for many keys when nothing has changed.
+        """
         return self._started().ledger.claims.doubts_ended
 
     def claim_of(self, key: int) -> Claim | None:
-        """The entry of a key that was claimed and is not executed, in whatever state."""
+        """Return the latest claim on a key, in any state.
+
+        Args:
+            key: The key to look up.
+
+        Returns:
+            The `Claim`, or `None` if the key was never claimed or has been executed.
+        """
         return self.claims([key])[0]
 
     def claims(self, keys: Sequence[int]) -> list[Claim | None]:
-        """`claim_of` each. None: it was not claimed when this was called, or is executed by now."""
+        """Return the latest claim on each key.
+
+        Args:
+            keys: The keys to look up.
+
+        Returns:
+            One item per key, in order, as `claim_of` returns it.
+        """
         return self._started().ledger.claims.read(arguments.keys(keys))
 
     def claims_among(self, keys: Sequence[int]) -> list[Claim]:
-        """The entries that there are of these; cheap when there are few entries, however many keys."""
+        """Return the claims that exist for these keys. This is faster than `claims` for many keys with few claims.
+
+        Args:
+            keys: The keys to look up.
+
+        Returns:
+            The claims, in no particular order.
+        """
         claims, keys = self._started().ledger.claims, arguments.keys(keys)
         if len(claims) < len(keys) // 4:
             wanted = set(keys)
@@ -96,50 +159,67 @@ class KeyReads:
         return [claim for claim in claims.read(keys) if claim is not None]
 
     def binding(self, value: str) -> Binding | None:
-        """Also one that is over, for a while."""
+        """Return the binding of a unique value. An expired binding may be returned until it is cleaned up.
+
+        Args:
+            value: The unique value.
+
+        Returns:
+            A named tuple `(key, until_ms, confirmed)`, or `None` if the value is not bound.
+        """
         return self._started().ledger.bindings.get(arguments.text("value", value))
 
     def double_effects(self) -> list[DoubleEffect]:
-        """The newest possible ones, the oldest first; `statistics` counts all."""
+        """Return the latest 1,000 possible double effects, oldest first. `statistics` has the total count."""
         return self._started().ledger.marks.double_effects()
 
     def members(self) -> tuple[str, ...]:
-        """The nodes of the group, sorted, as the last committed change says."""
+        """Return the sorted addresses of the voting members, as of the last committed membership change."""
         raft = self._started()
         return raft.ledger.members.nodes or raft.replica.raft.library.members
 
     def nodes(self) -> list[str]:
-        """The members, and those that work without a vote, sorted."""
+        """Return the sorted addresses of the voting members and of the non-voting nodes with an open session."""
         return sorted({*self.members(), *(session.node for session in self.sessions() if session.open)})
 
     def linked(self) -> set[str]:
-        """Nodes, with a vote or without, to which this one has a link now."""
+        """Return the addresses of the voting and non-voting nodes that this node is connected to."""
         return self._started().replica.raft.library.connected()
 
     def away(self) -> list[str]:
-        """Members to which this node has no link now."""
+        """Return the addresses of the voting members that this node is not connected to."""
         linked, own = self.linked(), self._started().node
         return [member for member in self.members() if member != own and member not in linked]
 
     def leader(self) -> str | None:
-        """As this node believes: the last one may have died since."""
+        """Return the address of the last known leader, which may have failed since, or `None` if there is none."""
         return self._started().replica.raft.library.leader()
 
     def broadcast_status(self, status: bytes) -> None:
-        """Sent to every peer about once a second, outside the log. Refused above 512 KiB."""
+        """Set the status that this node sends to every peer about once per second, outside the Raft log.
+
+        Args:
+            status: Any bytes, at most 512 KiB. Peers read them with `peer_status`.
+
+        Raises:
+            Refused: The status is too long.
+        """
         if not isinstance(status, (bytes, bytearray, memoryview)):
             arguments.reject("status", "bytes", status)
         if len(status) > STATUS_BYTES_MAX:
-            raise Refused(f"a status of {len(status)} bytes is too long to be broadcast: {STATUS_BYTES_MAX} at most")
+            raise Refused(
+                f"the status is too long to broadcast: {len(status)} bytes, and the limit is {STATUS_BYTES_MAX}"
+            )
         self._started().replica.status = status
 
     def peer_status(self) -> dict[str, tuple[float, bytes]]:
-        """Peer -> (age in s, its last status)."""
+        """Return the last status of each peer, as a mapping from its address to `(age in seconds, status)`."""
         now = time.monotonic()
         known = dict(self._started().replica.peer_status)
         return {peer: (now - at, status) for peer, (at, status) in known.items()}
 
     def statistics(self) -> LedgerStatistics:
+        """Return this node's Raft state and ledger counters as `LedgerStatistics`."""
         raft = self._started()
         replica, ledger = raft.replica, raft.ledger
         library, members = replica.raft.library, self.members()

@@ -40,13 +40,58 @@ GroupEdit = Callable[[set[str]], set[str]]
 
 
 class KeyService(KeyCalls, KeyReads):
-    """`listen` and `peers` are "host:port"; the own address may stand among the peers. Thread-safe.
+    """One member of a Raft group that issues unique keys, grants claims on them and records which were executed.
 
-    `peers` are the founders of a new group; a group that stands already knows its members. A node that is to be added to it starts with
-    `joining`, any members as peers, and waits until one of them is told `add_member`. Beyond loopback peers speak TLS: `tls` names the
-    files of this node, or `insecure` does without. `bind`: where to listen when that is not the address that peers dial.
-    `tables` are replicated with the ledger's own (`ledger/table.py`).
-    `on_failure(error)` is called on the ledger's thread when a fault ends it; it must only set or queue.
+    It needs neither Kafka nor a Quorate cluster, runs on Linux, and is thread-safe. As a context manager it calls
+    `start` and `wait_ready` on entry and `stop` on exit.
+
+    ```python
+    with KeyService("127.0.0.1:7400", [], "./keys") as keys:
+        [key] = keys.reserve(1)
+        [answer] = keys.claim([(key, 0)])
+        if answer.kind is ClaimKind.GO:
+            send_invoice()
+            keys.execute([(key, answer.attempt)])
+    ```
+
+    Calls that change the ledger need a quorum (a majority of the voters) and wait for one until `timeout_s` has passed.
+    Most have three forms: `claim` blocks, `aclaim` is a coroutine, and `claim_future` returns a
+    `concurrent.futures.Future`. Each of these calls can raise:
+
+    - `InvalidArgument` if an argument has the wrong type or is out of range.
+    - `NoQuorum` if no quorum was reachable in time. The call had no effect.
+    - `Refused` if the ledger rejected the call, or the service is overloaded or not running. The call had no effect.
+    - `OutcomeUnknown` if the call may have taken effect. Use `repeat` to get its answer.
+
+    A call with more than 4,096 keys is sent in parts and is not atomic. If only some parts succeed, it raises
+    `OutcomeUnknown`.
+
+    Read methods, such as `executed` and `claim_of`, answer immediately from the local replica, which may lag. Call
+    `barrier` first for an up-to-date answer. They raise `Refused` before `start`, and `InvalidArgument` for a wrong
+    argument.
+
+    Args:
+        listen: This node's `host:port`. Peers connect to it, and it identifies the node.
+        peers: The addresses of the founding members, with or without `listen`. An existing group uses its stored
+            membership instead.
+        data_dir: The directory for this node's log and snapshots. It is created if needed.
+        cluster: The name of the group. Nodes with different names refuse each other.
+        snapshot_every_s: Seconds between snapshots.
+        lease_s: Seconds without contact after which the leader closes a node's session, so that its claims can be taken
+            over.
+        sync: When the log is flushed to disk; see `SyncMode`.
+        tls: This node's certificate files for mutual TLS. Required for addresses other than loopback, unless `insecure`
+            is set.
+        insecure: Allow addresses other than loopback without TLS.
+        joining: Join an existing group instead of founding one. Pass any members as `peers`, then call `add_member` on
+            a member.
+        bind: The local address to listen on, if it differs from `listen`.
+        tables: Custom `Table` objects to replicate with the ledger. Every member needs the same tables.
+        on_failure: Called with the exception if a fault stops the service. It runs on the Raft thread and must not
+            block.
+
+    Raises:
+        Refused: An argument is invalid.
     """
 
     def __init__(
@@ -81,9 +126,17 @@ class KeyService(KeyCalls, KeyReads):
         self._lock_file: IO[bytes] | None = None
 
     def start(self) -> None:
-        """Once: returns at once, with or without a majority. Raises `PortInUse`, `DataDirectoryError`, `CertificateError`, `Refused`."""
+        """Open the data directory, listen for peers and start the Raft thread, without waiting for a quorum.
+
+        Raises:
+            Refused: The service was started before, an address is invalid, or an address is not loopback and neither
+                `tls` nor `insecure` is set.
+            PortInUse: The node cannot listen on its address.
+            DataDirectoryError: The data directory is in use, belongs to another node, or is damaged.
+            CertificateError: The TLS files cannot be used.
+        """
         if self._raft is not None:  # its `tables` hold what the first life has put there
-            raise Refused(f"the key service of {self._listen} was started before: make another one")
+            raise Refused(f"the key service of {self._listen} can be started only once: create a new KeyService")
         for address in (self._listen, *self._peers):
             _check_address(address, "cannot start the key service")
         if self._tls is None and not self._insecure:
@@ -110,15 +163,27 @@ class KeyService(KeyCalls, KeyReads):
             raise
 
     def wait_ready(self, timeout_s: float = 30.0) -> None:
-        """Until the ledger has opened a session for this node. Raises `NoQuorum`."""
+        """Wait until the group has a quorum and has opened a session for this node.
+
+        Args:
+            timeout_s: Deadline in seconds.
+
+        Raises:
+            NoQuorum: No session was opened in time.
+            Refused: The service was not started.
+            ConsensusError: A fault has stopped the service.
+        """
         raft = self._started()
         if not raft.has_session.wait(arguments.timeout(timeout_s)):
             if raft.failure is not None:
                 raise ConsensusError(f"the ledger of {self._listen} stopped: {raft.failure}")
-            raise NoQuorum(f"{self._listen} found no majority of its group within {timeout_s:g} s: start its peers")
+            raise NoQuorum(f"{self._listen} did not reach a quorum within {timeout_s:g} s: start its peers")
 
     def stop(self) -> None:
-        """Idempotent; open calls end as unknown or refused."""
+        """Stop the service and unlock the data directory. Calling it again does nothing.
+
+        A leader first tries to transfer leadership. Calls in progress raise `Refused` or `OutcomeUnknown`.
+        """
         if self._raft is not None:
             self._raft.stop()
         if self._lock_file is not None:
@@ -138,49 +203,99 @@ class KeyService(KeyCalls, KeyReads):
 
     @property
     def session(self) -> int | None:
+        """The number of this node's open session, or `None` if it has none."""
         return None if self._raft is None else self._raft.session
 
     @property
     def certificate_ends(self) -> datetime | None:
-        """Of the one that is shown to peers now; None without TLS."""
+        """The expiry time of the certificate that this node presents to peers, or `None` without TLS."""
         return None if self._raft is None else self._raft.certificate_ends
 
     def lease(self) -> tuple[int, float]:
-        """The session of this node, and until when (time.monotonic) it may rely on it: until then no other node can take its claims over.
-        (0, 0.0) while it has none."""
+        """Return this node's session and the time until which no other node can take over its claims.
+
+        Returns:
+            `(session, until)`, where `until` is a `time.monotonic()` value, or `(0, 0.0)` if the node has no session.
+        """
         if self._raft is None:
             return NOT_HELD
         held = self._raft.replica.lease.held
         return held if held[0] == self._raft.session else NOT_HELD
 
     def is_executed(self, key: int, *, linearizable: bool = False, timeout_s: float = TIMEOUT_S) -> bool:
-        """From the local replica, which may lag; `linearizable` passes a barrier first, and may raise as one."""
+        """Return whether a key has been executed.
+
+        Args:
+            key: The key to look up.
+            linearizable: Call `barrier` first. Otherwise the answer comes from the local replica, which may lag.
+            timeout_s: Deadline for the barrier, in seconds.
+
+        Raises:
+            NoQuorum: The barrier reached no quorum in time.
+            OutcomeUnknown: The barrier was not answered in time. It is safe to call again.
+        """
         if linearizable:
             self.barrier(timeout_s=timeout_s)
         return arguments.integer("key", key) in self._started().ledger.executed
 
     async def ais_executed(self, key: int, *, linearizable: bool = False, timeout_s: float = TIMEOUT_S) -> bool:
+        """Return whether a key has been executed, from asyncio code. See `KeyService.is_executed`."""
         if linearizable:
             await self.abarrier(timeout_s=timeout_s)
         return arguments.integer("key", key) in self._started().ledger.executed
 
     def add_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        """-> the new group. `OutcomeUnknown` also when another change comes between: ask again."""
+        """Add a voting member to the group. Adding an existing member does nothing.
+
+        Args:
+            node: The `listen` address of the new node, which must be running with `joining=True`.
+            timeout_s: Deadline in seconds, including the time that the node needs to catch up.
+
+        Returns:
+            The addresses of the members after the change.
+
+        Raises:
+            NoQuorum: No quorum was reachable, and nothing was changed.
+            OutcomeUnknown: The change was not confirmed in time, or another change intervened. Call again.
+        """
         return self._change(_adding(node), timeout_s)
 
     async def aadd_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
+        """Add a voting member from asyncio code. See `KeyService.add_member`."""
         return await self._achange(_adding(node), timeout_s)
 
     def remove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
-        """-> the new group. The node may be down; one that leaves should be stopped afterwards."""
+        """Remove a voting member from the group. Removing a node that is not a member does nothing.
+
+        Args:
+            node: The member's address. The node may be down; if it is running, stop it afterwards.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The addresses of the members after the change.
+
+        Raises:
+            InvalidArgument: The node is the last member.
+            NoQuorum: No quorum was reachable, and nothing was changed.
+            OutcomeUnknown: The change was not confirmed in time, or another change intervened. Call again.
+        """
         return self._change(_removing(node), timeout_s)
 
     async def aremove_member(self, node: str, *, timeout_s: float = MEMBERSHIP_TIMEOUT_S) -> tuple[str, ...]:
+        """Remove a voting member from asyncio code. See `KeyService.remove_member`."""
         return await self._achange(_removing(node), timeout_s)
 
     def hand_over(self, successor: str, *, timeout_s: float = HAND_OVER_S) -> bool:
-        """If this node leads, the member `successor` is to lead from now on. False: this node still leads when the time is over, as that
-        one lacks entries or is not there."""
+        """Transfer leadership to another member, if this node is the leader.
+
+        Args:
+            successor: The address of the member that should lead.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            `False` if this node is still the leader at the deadline, because the successor lags or is unreachable;
+            otherwise `True`.
+        """
         return self._started().hand_over(arguments.text("successor", successor), arguments.timeout(timeout_s))
 
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
@@ -234,7 +349,7 @@ def _before_any_change() -> Iterator[None]:
     try:
         yield
     except OutcomeUnknown as error:
-        raise NoQuorum("no majority said in time who belongs to the group: ask again") from error
+        raise NoQuorum("no quorum confirmed the current members in time, so nothing was changed: try again") from error
 
 
 def _check_loopback(address: str) -> None:
@@ -244,4 +359,7 @@ def _check_loopback(address: str) -> None:
     except ValueError:
         loopback = False
     if not loopback:
-        raise Refused(f"{address} is not on loopback: peers need certificates there (`quorate certs`), or --insecure")
+        raise Refused(
+            f"{address} is not a loopback address, so peers need TLS certificates: create them with `quorate certs`, "
+            "or pass --insecure"
+        )

@@ -24,7 +24,7 @@ from quorate.consensus.replica.wakeups import Waiter, WakeupChains
 Answer = TypeVar("Answer")
 Item = TypeVar("Item")
 STALLED_AFTER_S = 1.0
-STALLED = "the Raft thread of this node is stalled: it may or may not take effect"
+STALLED = "the Raft thread of this node is stalled, possibly by a slow disk: the call may or may not take effect"
 UNKNOWN_CALLS_MAX = 1024  # kept to be repeated; group commit keeps fewer entries than that
 
 Send = Callable[[Call, str | None], None]  # `RaftThread.call`
@@ -131,7 +131,9 @@ class LedgerCalls:
         if repeat is None:
             future: Future[Any] = Future()
             future.set_exception(
-                OutcomeUnknown(f"call {call_id} is not known any more in this process: ask for the state instead")
+                OutcomeUnknown(
+                    f"call {call_id} is not known in this process and cannot be repeated: read the current state instead"
+                )
             )
             return future
         return repeat(call_id, timeout_s)
@@ -153,7 +155,7 @@ class LedgerCalls:
             call_id = f"joined-{next(self._joined_ids)}"
             self._remember(call_id, lambda _, timeout_s: self._repeat_parts(operations, parts, timeout_s))
         return OutcomeUnknown(
-            f"{len(failed)} of {len(parts)} parts of this call did not end well, the first: {failed[0]}", call_id
+            f"{len(failed)} of {len(parts)} parts of this call failed; the first error: {failed[0]}", call_id
         )
 
     def _repeat_parts(

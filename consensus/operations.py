@@ -40,15 +40,31 @@ _CLAIM_KINDS = tuple(ClaimKind)  # by number
 
 
 class ExecuteAnswer(enum.Enum):
-    NEW = "new"  # this call marked it
-    ALREADY = "already"  # it was marked before
-    LATE = "late"  # marked now, though the session of its run is closed in the ledger
-    OVERTAKEN = "overtaken"  # not marked: others have claimed it since; recorded as a possible double effect
+    """What `KeyService.execute` did with one key.
+
+    Attributes:
+        NEW: This call marked the key.
+        ALREADY: The key was already marked and keeps its first outcome.
+        LATE: This call marked the key, although the session that ran it had been closed.
+        OVERTAKEN: The key was not marked, because it has been claimed again since. The ledger records a `DoubleEffect`.
+    """
+
+    NEW = "new"
+    ALREADY = "already"
+    LATE = "late"
+    OVERTAKEN = "overtaken"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimAnswer:
-    """`attempt` and `session`: the caller's own for go and recover, the holder's for held and stale, 0 for executed."""
+    """The result of `KeyService.claim` for one key.
+
+    Attributes:
+        kind: Whether the caller may run the key; see `ClaimKind`.
+        attempt: The caller's attempt number if `kind` is in `TAKEN`, the latest attempt for `HELD` and `STALE`, and 0
+            for `EXECUTED`.
+        session: The session that owns that attempt, or 0 for `EXECUTED`.
+    """
 
     kind: ClaimKind
     attempt: int
@@ -57,18 +73,40 @@ class ClaimAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BindAnswer:
-    key: int  # the winner: not the caller's, when the value was bound before
-    confirmed: bool  # the broker has acknowledged it; if not, store it again under this key
+    """The result of `KeyService.bind`.
+
+    Attributes:
+        key: The key that owns the value. It differs from the caller's key if the value was already bound.
+        confirmed: Whether `KeyService.confirm` was called for the binding. If not, store the work again under `key`.
+    """
+
+    key: int
+    confirmed: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnbindAnswer:
-    key: int | None  # that has the value, or had it; None: none had
-    is_free: bool  # False: that key is not executed, and keeps it
+    """The result of `KeyService.unbind`.
+
+    Attributes:
+        key: The key that owns or owned the value, or `None` if the value was not bound.
+        is_free: Whether the value is now free. It stays bound while its key has not been executed.
+    """
+
+    key: int | None
+    is_free: bool
 
 
 class ShareRow(NamedTuple):
-    """Of `total` of `name` this node asks to `hold` so much, and could use `wanted`."""
+    """A request for part of a cluster-wide total, for `KeyService.share`. Amounts range from 0 to 2^40.
+
+    Attributes:
+        name: The name of the total, 1 to 250 characters.
+        total: The amount that all nodes together may hold.
+        hold: The amount that this node requests. Request less to give some back.
+        wanted: The amount that this node could use. Other nodes read it with `KeyService.shares` to divide the total
+            fairly.
+    """
 
     name: str
     total: int
@@ -78,8 +116,15 @@ class ShareRow(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelAnswer:
+    """The result of `KeyService.cancel` for one key.
+
+    Attributes:
+        kind: Whether the key was cancelled; see `CancelKind`.
+        session: The session that holds the claim if `kind` is `RUNNING`, otherwise `None`.
+    """
+
     kind: CancelKind
-    session: int | None  # where it runs
+    session: int | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,10 +33,25 @@ COPIES_MAX = 10  # of a directory whose node works: files may go while they are 
 
 
 class StoredLedger:
-    """`tables`: those that the ledger has beside its own, as `KeyService` gets them; they hold what was stored."""
+    """An offline copy of a ledger, for inspection, backup, and recovery after a quorum of the disks is lost.
+
+    Every entry in the source's log counts as committed. Changes that only the lost members had are missing.
+
+    Args:
+        path: A node's data directory, which may be in use, or a file written by `save`.
+        tables: The ledger's custom tables, as for `KeyService`. The stored state is loaded into them.
+
+    Attributes:
+        cluster: The name of the group.
+        node: The address of the node that the copy came from.
+        members: The addresses of the voting members.
+        time_ms: The time of the latest command, in milliseconds since the Unix epoch, or 0 if unknown.
+
+    Raises:
+        DataDirectoryError: The source is unreadable, damaged, empty, or has an unsupported format.
+    """
 
     def __init__(self, path: Path, tables: Sequence[Table] = ()) -> None:
-        """Of a data directory, whose node may work, or of a saved file. Raises `DataDirectoryError`."""
         self._ledger = LedgerMachine(tables)
         self.time_ms = 0  # wall clock of the last command; 0: not known
         self.cluster, self.node, self.members = "", "", tuple[str, ...]()
@@ -56,39 +71,68 @@ class StoredLedger:
 
     @property
     def index(self) -> int:
-        """Of its last entry: among copies of one ledger the highest knows the most."""
+        """The index of the last log entry. Among copies of one ledger, the highest index is the most complete."""
         return self._last[1]
 
     @property
     def executed_count(self) -> int:
+        """The number of executed keys."""
         return len(self._ledger.executed)
 
     @property
     def high_water(self) -> int:
-        """All keys that were given out are below."""
+        """The lowest key that has not been reserved."""
         return self._ledger.blocks.next_key
 
     @property
     def bindings_count(self) -> int:
+        """The number of stored unique values."""
         return len(self._ledger.bindings)
 
     def is_executed(self, key: int) -> bool:
+        """Return whether a key has been executed.
+
+        Args:
+            key: The key to look up.
+        """
         return key in self._ledger.executed
 
     def unbind(self, value: str) -> None:
-        """Whether or not its key was executed."""
+        """Remove the binding of a unique value from this copy, even if its key has not been executed.
+
+        Args:
+            value: The unique value.
+        """
         self._ledger.bindings.forget(value)
 
     def save(self, path: Path) -> None:
-        """One file, with checksums; whole or not at all. Raises `OSError`."""
+        """Write the ledger atomically to a single file with checksums.
+
+        Args:
+            path: The file to create or replace.
+
+        Raises:
+            OSError: The file cannot be written.
+        """
         with tempfile.TemporaryDirectory(prefix=f".{path.name}-", dir=path.parent) as folder:
             self._write(SnapshotStore(DirectoryDisk(Path(folder)), cluster=self.cluster, node=self.node), self.members)
             [written] = Path(folder).iterdir()
             written.replace(path)
 
     def begin_anew(self, directory: Path, node: str) -> Path | None:
-        """A new data directory, with which `node` leads a group that is only itself. -> where to what stood there was moved. Raises
-        `DataDirectoryError`, also while a node works there, and `OSError`."""
+        """Create a data directory from this copy, for a new group with a single member.
+
+        Args:
+            directory: The new data directory. An existing directory is renamed first.
+            node: The `host:port` of the only member.
+
+        Returns:
+            The new path of the existing directory, or `None` if there was none.
+
+        Raises:
+            DataDirectoryError: A running node uses the directory.
+            OSError: The directory cannot be written.
+        """
         moved = _move_away(directory) if directory.exists() else None
         directory.mkdir(parents=True)
         self._ledger.members.nodes = (node,)

@@ -7,6 +7,14 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerConnection:
+    """The state of this node's connection to another member.
+
+    Attributes:
+        address: The member's peer address.
+        connected: Whether the connection is up.
+        round_trip_ms: The last measured round-trip time, or `None` before the first measurement.
+    """
+
     address: str
     connected: bool
     round_trip_ms: float | None
@@ -14,7 +22,15 @@ class PeerConnection:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionView:
-    """A closed session is shown while claims stand under it."""
+    """One session in the ledger. A closed session is listed for as long as it has claims.
+
+    Attributes:
+        number: The session number, which is never reused.
+        node: The address of the node that opened the session.
+        open: Whether the session is open.
+        renewals: How many times its lease has been renewed.
+        claims: The number of its claims that are held or in doubt.
+    """
 
     number: int
     node: str
@@ -25,6 +41,31 @@ class SessionView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LedgerStatistics:
+    """One node's Raft state and ledger counters, from `KeyService.statistics`.
+
+    Attributes:
+        node: This node's address.
+        leader: The address of the known leader, or `None`.
+        is_leader: Whether this node is the leader.
+        ready: Whether the node has a session, knows a leader and has not failed.
+        term: The current Raft term.
+        commit_index: The index of the last log entry known to be committed.
+        last_applied: The index of the last entry applied to the local replica.
+        log_length: The number of entries in the local log.
+        session: This node's session number, or `None`.
+        executed_count: The number of executed keys.
+        high_water: The lowest key that has not been reserved.
+        claims_count: The number of keys that have a `Claim`, in any state.
+        in_doubt_count: The number of keys in doubt.
+        bindings_count: The number of stored unique values.
+        double_effect_count: The number of possible double effects ever recorded.
+        state_hash: A hash of the applied entries and their answers. It is equal on nodes with the same `last_applied`.
+        members: The addresses of the voting members.
+        peers: The connections to the other members.
+        flush_count: How many times this process has flushed the log to disk.
+        flush_s: The total duration of those flushes, in seconds.
+    """
+
     node: str
     leader: str | None
     is_leader: bool

@@ -22,12 +22,25 @@ ATTEMPT_BITS = 0xFFFF_FFFF
 
 
 class ClaimKind(enum.IntEnum):
-    GO = 0  # run: the attempt is yours
-    RECOVER = 1  # yours, but an attempt before may have had its effect: check first
-    HELD = 2  # an open session has it, or it is in doubt: ask again later
-    STALE = 3  # this record is superseded: complete it
-    EXECUTED = 4  # final: complete it
-    # Run, without a check: the attempt is yours, and an operator has said that none before it had its effect
+    """The ledger's answer to a claim. The caller holds the claim for the kinds in `TAKEN`.
+
+    Attributes:
+        GO: The claim is granted. Run the key.
+        RECOVER: The claim is granted, but an earlier attempt may have had its effect. Check for the effect before
+            running.
+        HELD: An open session holds the key, or the key is in doubt. Try again later.
+        STALE: The `after` value is outdated because the key has moved on to a later attempt. Drop this copy of the
+            work.
+        EXECUTED: The key has already been executed. Drop the work.
+        RESOLVED: The claim is granted, and an operator has confirmed that no earlier attempt had its effect. Run the
+            key without a check.
+    """
+
+    GO = 0
+    RECOVER = 1
+    HELD = 2
+    STALE = 3
+    EXECUTED = 4
     RESOLVED = 5
 
 
@@ -35,37 +48,71 @@ TAKEN = frozenset({ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED})  # the 
 
 
 class ClaimState(enum.IntEnum):
+    """The state of the latest claim on a key.
+
+    Attributes:
+        HELD: A session holds the claim. If the session is closed, another node can take it over.
+        ENDED: The attempt failed, and the retry has not been claimed yet.
+        RELEASED: The claim was given up without a run, or an operator decided to retry.
+        IN_DOUBT: It is unknown whether the effect happened. An operator must resolve the key.
+    """
+
     HELD = 0
-    ENDED = 1  # failed, waits for its retry record
+    ENDED = 1
     RELEASED = 2
     IN_DOUBT = 3
 
 
 class Decision(enum.IntEnum):
+    """An operator's decision about a key in doubt, for `KeyService.resolve`.
+
+    Attributes:
+        RETRY: The effect did not happen. The key may be claimed again.
+        EXECUTED: The effect happened. The key is marked as done.
+    """
+
     RETRY = 0
     EXECUTED = 1
 
 
 class Claim(NamedTuple):
+    """The latest claim on a key that has not been executed.
+
+    Attributes:
+        key: The claimed key.
+        after: The failed attempt that this one retries, or 0 for a first run.
+        attempt: The attempt number of this claim, starting at 1.
+        session: The session that made the claim.
+        state: The `ClaimState`.
+        disturbed: Whether an earlier attempt with the same `after` may have run.
+        resolved: Whether an operator has confirmed that such an attempt had no effect.
+    """
+
     key: int
     after: int
     attempt: int
     session: int
     state: ClaimState
-    disturbed: bool  # an attempt of this record before this one may have run
-    resolved: bool = False  # one may have, and an operator has said that it had no effect
+    disturbed: bool
+    resolved: bool = False
 
     def change(self) -> Change:
+        """Return the claim in the packed form that the ledger stores. For internal use."""
         lower = self.state | (4 if self.disturbed else 0) | (8 if self.resolved else 0)
         return self.key, (self.after << 32 | self.attempt, self.session << FLAG_BITS | lower)
 
     def standing(self) -> bool:
-        """Counts for its session: somebody may be running it, or it waits for an operator."""
+        """Return whether the claim counts toward its session, that is, whether it is held or in doubt."""
         return self.state in (ClaimState.HELD, ClaimState.IN_DOUBT)
 
 
 class Doubt(NamedTuple):
-    """Why its check could not tell, and since when it is in doubt, by the clock of the node that said so (0: not known)."""
+    """Why and since when a key is in doubt.
+
+    Attributes:
+        why: The reason that was passed to `KeyService.doubt`.
+        at_ms: The time of that call by the caller's clock, in milliseconds since the Unix epoch, or 0 if unknown.
+    """
 
     why: str
     at_ms: int

@@ -74,7 +74,11 @@ class Origin:
 
 
 class CommandRefused(Refused):
-    """Raised by a table *before* it changes anything; the machine turns it into an answer."""
+    """A table rejected a command. Raise it from `Table.apply`, before changing any state.
+
+    `KeyService.command` passes the message to the caller as a `Refused`. `SingleLedger` lets the exception itself
+    propagate. Correct the command; it had no effect.
+    """
 
 
 class SessionClosed(CommandRefused):
@@ -93,10 +97,12 @@ def decode_entry(data: bytes) -> Entry:
     try:
         fields = msgpack.unpackb(data, strict_map_key=False)
     except Exception as error:  # msgpack raises several unrelated classes
-        raise ValueError(f"a ledger entry is no msgpack: {error}") from error
+        raise ValueError(f"a ledger entry is not valid msgpack: {error}") from error
     match fields:
         case [int(version), *_] if version > VERSION:
-            raise NewerEntry(f"a ledger entry has version {version}, this node knows {VERSION}: update this node")
+            raise NewerEntry(
+                f"a ledger entry has version {version}, but this node supports only {VERSION}: upgrade this node"
+            )
         case [_, int(proposer), int(seq), int(answered_below), int(time_ms), list(commands)] if (
             fields[0] == VERSION and proposer >= 0 and seq >= 0 and answered_below >= 0
         ):

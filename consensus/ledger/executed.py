@@ -17,13 +17,21 @@ from quorate.consensus.ledger.sharded_bitmap import FEW_KEYS, Keys, ShardedBitma
 
 
 class Outcome(enum.StrEnum):
-    """How a key ended. A `str`, as it travels in commands and snapshots."""
+    """How an executed key ended. The members are strings.
+
+    Attributes:
+        DONE: The work succeeded.
+        DEAD: The work failed permanently.
+        CANCELLED: The work was cancelled.
+        ABANDONED: At-most-once work may have started and will not be run again.
+        EXPIRED: The work did not start before its expiry time.
+    """
 
     DONE = "done"
-    DEAD = "dead"  # failed for good
+    DEAD = "dead"
     CANCELLED = "cancelled"
-    ABANDONED = "abandoned"  # at-most-once: started once, never run again
-    EXPIRED = "expired"  # not begun within its time, so never
+    ABANDONED = "abandoned"
+    EXPIRED = "expired"
 
 
 OTHERS = tuple(outcome for outcome in Outcome if outcome is not Outcome.DONE)

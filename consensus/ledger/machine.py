@@ -99,7 +99,7 @@ class LedgerMachine:
         for section, data in sections:
             name = section.partition(".")[0]
             if name not in pieces:
-                raise ValueError(f"the snapshot has a table {name!r} that this node does not know: update it")
+                raise ValueError(f"the snapshot has a table {name!r} that this node does not know: upgrade this node")
             pieces[name].append(data)
         state_hash, versions = self._check_head(pieces)
         for name, table in self._tables.items():
@@ -113,18 +113,19 @@ class LedgerMachine:
 
     def _check_head(self, pieces: dict[str, list[bytes]]) -> tuple[bytes, dict[str, int]]:
         if len(pieces[HEAD]) != 1 or len(pieces[END]) != 1:
-            raise ValueError("the snapshot has no head or no end: it is not whole")
+            raise ValueError("the snapshot is incomplete: its header or end marker is missing")
         version, state_hash, versions = msgpack.unpackb(pieces[HEAD][0])
         if version != FORMAT_VERSION:
-            raise ValueError(f"the snapshot has format {version}, this node knows {FORMAT_VERSION}")
+            raise ValueError(f"the snapshot has format {version}, but this node supports format {FORMAT_VERSION}")
         for name, table_version in versions.items():
             known = self._tables[name].version if name in self._tables else 0
             if table_version > known:
                 raise ValueError(
-                    f"the snapshot has version {table_version} of table {name!r}, this node knows {known}: update it"
+                    f"the snapshot has version {table_version} of table {name!r}, but this node supports only "
+                    f"{known}: upgrade this node"
                 )
         if msgpack.unpackb(pieces[END][0]) != {name: len(pieces[name]) for name in versions}:
-            raise ValueError("the snapshot lacks sections: it is not whole")
+            raise ValueError("the snapshot is incomplete: sections are missing")
         return bytes(state_hash), versions
 
     def _answers(self, entry: Entry) -> tuple[list[Any] | None, bytes]:
@@ -193,9 +194,9 @@ def _check_foreign(own: list[Table], tables: Sequence[Table]) -> None:
     opcodes: set[int] = set()
     for table in tables:
         if table.name in names or "." in table.name:
-            raise ValueError(f"table {table.name!r}: the name is taken, or has a dot")
+            raise ValueError(f"table {table.name!r}: the name is taken or contains a dot; choose another name")
         if min(table.opcodes, default=FIRST_FOREIGN_OPCODE) < FIRST_FOREIGN_OPCODE:
-            raise ValueError(f"table {table.name!r}: opcodes below {FIRST_FOREIGN_OPCODE} are the ledger's own")
+            raise ValueError(f"table {table.name!r}: opcodes below {FIRST_FOREIGN_OPCODE} are reserved for the ledger")
         if opcodes & set(table.opcodes):
             raise ValueError(f"table {table.name!r}: another table has one of its opcodes")
         names.add(table.name)

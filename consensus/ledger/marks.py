@@ -28,14 +28,30 @@ WINNERS_KEPT = 10_000  # keys that were taken over, then marked: a later mark of
 
 
 class CancelKind(enum.IntEnum):
+    """What `KeyService.cancel` did with one key.
+
+    Attributes:
+        CANCELLED: The key is cancelled, by this call or an earlier one.
+        RUNNING: The key is claimed or in doubt, and was not cancelled.
+        TOO_LATE: The key had already been executed with another outcome.
+    """
+
     CANCELLED = 0
-    RUNNING = 1  # claimed, or in doubt: on the session told
-    TOO_LATE = 2  # executed before
+    RUNNING = 1
+    TOO_LATE = 2
 
 
 class DoubleEffect(NamedTuple):
-    """`session` came late with `attempt` (0: a run that was not claimed) of a key that others had claimed since: who had it, or had
-    marked it, then (`by_session`, `by_attempt`; 0 of what an older node wrote), and when that was, by the clock of who came late."""
+    """A possible double effect: a run was reported as executed after its key had been claimed again.
+
+    Attributes:
+        key: The affected key.
+        session: The session that reported late.
+        attempt: The attempt that it reported, or 0 for a run without a claim.
+        by_session: The session that held or had marked the key by then, or 0 in a record from an older version.
+        by_attempt: That session's attempt, or 0 in a record from an older version.
+        at_ms: The time of the late report by the reporter's clock, in milliseconds since the Unix epoch.
+    """
 
     key: int
     session: int

@@ -22,6 +22,13 @@ TOTAL_MAX = 1 << 40
 
 
 class Share(NamedTuple):
+    """One session's part of a cluster-wide total.
+
+    Attributes:
+        held: The amount that the session holds.
+        wanted: The amount that the session could use.
+    """
+
     held: int
     wanted: int
 

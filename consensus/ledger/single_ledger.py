@@ -19,7 +19,14 @@ from quorate.consensus.ledger.table import Context, Table
 
 
 class SingleLedger:
-    """`tables`: those that another package brings; their commands raise `CommandRefused`. `first_key`: all below count as handed out."""
+    """An in-memory ledger for tests, with keys, unique values and marks, but no log, peers, sessions or claims.
+
+    It is not thread-safe.
+
+    Args:
+        tables: Custom tables, as for `KeyService`.
+        first_key: The first key to issue. Lower keys count as reserved.
+    """
 
     def __init__(self, tables: Sequence[Table] = (), *, first_key: int = FIRST_KEY) -> None:
         self._sessions = Sessions()
@@ -29,37 +36,97 @@ class SingleLedger:
         self._by_opcode = {opcode: table for table in tables for opcode in table.opcodes}
 
     def reserve(self, count: int) -> range:
+        """Reserve a block of keys.
+
+        Args:
+            count: Number of keys, from 1 to 1,048,576.
+
+        Returns:
+            The reserved keys.
+
+        Raises:
+            CommandRefused: `count` is out of range.
+        """
         first = self._blocks.reserve(count)
         return range(first, first + count)
 
     def high_water(self) -> int:
-        """Every key below was handed out."""
+        """Return the lowest key that has not been reserved."""
         return self._blocks.next_key
 
     def bind(self, value: str, key: int, until_ms: int, *, now_ms: int) -> int:
-        """The key that has this value: the first that asks for it keeps it until then, and until it is executed."""
+        """Bind a unique value to a key, unless the value is already bound.
+
+        Args:
+            value: The unique value.
+            key: A reserved key.
+            until_ms: The binding lasts until this time has passed and its key has been executed.
+            now_ms: The current time, in milliseconds since the Unix epoch.
+
+        Returns:
+            The key that owns the value.
+
+        Raises:
+            CommandRefused: The key was never reserved, the value is too long, or the time is out of range.
+        """
         winner: int = self._bindings.apply([Opcode.BIND, value, key, until_ms], self._context(now_ms))[0]
         return winner
 
     def unbind(self, value: str, *, now_ms: int) -> tuple[int, bool]:
-        """The key that has or had this value, 0 if none, and whether it is free now: it is when that key was executed."""
+        """Free a unique value early, provided that its key has been executed.
+
+        Args:
+            value: The unique value.
+            now_ms: The current time, in milliseconds since the Unix epoch.
+
+        Returns:
+            The key that owns or owned the value (0 if none), and whether the value is now free.
+        """
         key, is_free = self._bindings.apply([Opcode.UNBIND, value], self._context(now_ms))
         return key, is_free
 
     def execute(self, key: int, outcome: Outcome = Outcome.DONE) -> None:
-        """The first outcome of a key stays."""
+        """Mark a key as executed.
+
+        Args:
+            key: The key to mark.
+            outcome: The outcome to record. A key keeps its first outcome.
+        """
         self._executed.mark(split([key, key + 1]), outcome)
 
     def outcome(self, key: int) -> Outcome | None:
-        """None: not executed."""
+        """Return the outcome of a key, or `None` if it has not been executed.
+
+        Args:
+            key: The key to look up.
+        """
         return self._executed.outcome(key)
 
     def tally(self, keys: Sequence[range]) -> tuple[dict[Outcome, int], list[int]]:
-        """How many of these keys ended how, and those that did not. Ranges rising, apart."""
+        """Count the outcomes of many keys.
+
+        Args:
+            keys: Ranges of keys, ascending and not overlapping.
+
+        Returns:
+            The number of keys per `Outcome`, and the list of keys that have not been executed.
+        """
         return self._executed.tally([bound for part in keys for bound in (part.start, part.stop)])
 
     def command(self, fields: Sequence[Any], *, now_ms: int) -> Any:
-        """Of one of the `tables`, `[opcode, ...]` -> its answer."""
+        """Apply a command to one of the custom tables.
+
+        Args:
+            fields: `[opcode, ...]`.
+            now_ms: The current time, in milliseconds since the Unix epoch.
+
+        Returns:
+            The value that the table's `apply` returned.
+
+        Raises:
+            CommandRefused: The table rejected the command.
+            KeyError: No table has this opcode.
+        """
         return self._by_opcode[fields[0]].apply(list(fields), self._context(now_ms))
 
     def _context(self, now_ms: int) -> Context:

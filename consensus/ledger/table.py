@@ -18,7 +18,16 @@ from quorate.consensus.ledger.sessions import Sessions
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context(Origin):
-    """What surrounds a command: where it comes from, and the tables of keys."""
+    """The origin of a command and the ledger's built-in tables, as passed to `Table.apply`.
+
+    Attributes:
+        proposer: A random number that identifies the process that proposed the command.
+        time_ms: The proposer's wall clock, in milliseconds since the Unix epoch. It is the same on every replica but
+            may be inaccurate.
+        sessions: The table of sessions.
+        blocks: The table that issues keys.
+        executed: The set of executed keys.
+    """
 
     sessions: Sessions
     blocks: Blocks
@@ -26,30 +35,63 @@ class Context(Origin):
 
 
 class Table(Protocol):
-    """`name` and `version` stand in snapshots; `opcodes` are its own, from `FIRST_FOREIGN_OPCODE` on for foreign tables."""
+    """The protocol for custom state that `KeyService` replicates along with the ledger.
+
+    A table must be deterministic so that all members agree: it changes only in `apply` and `load`, and uses no clock,
+    randomness or I/O.
+    """
 
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The table's name in snapshots. It must be unique and contain no dot."""
+        ...
+
     @property
-    def version(self) -> int: ...
+    def version(self) -> int:
+        """The version of the table's snapshot format, starting at 1."""
+        ...
+
     @property
-    def opcodes(self) -> Collection[int]: ...
+    def opcodes(self) -> Collection[int]:
+        """The opcodes that this table handles, from `FIRST_FOREIGN_OPCODE` up. No other table may use them."""
+        ...
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """-> the answer: plain msgpack data, lists not tuples. Raises `CommandRefused` before any change, and nothing else."""
+        """Apply a committed command. This runs on every member, in log order.
+
+        Args:
+            command: `[opcode, ...]`, as passed to `KeyService.command`.
+            context: The command's origin and the built-in tables.
+
+        Returns:
+            The answer for the caller, as plain msgpack data with lists instead of tuples.
+
+        Raises:
+            CommandRefused: The command is invalid. Raise it before changing any state, and raise nothing else.
+        """
         ...
 
     def freeze(self) -> Iterator[bytes]:
-        """The state as of this call, in pieces that are made as they are asked for, while later commands are applied.
+        """Capture the current state for a snapshot.
 
-        Whoever asks may be another thread: what is frozen must not be changed in place any more. No step, neither this call nor a
-        piece nor the first change after it, may take more than a few milliseconds.
+        Another thread may consume the iterator while later commands are applied, so the captured state must not be
+        changed in place afterwards. This call, each piece, and the first change after it must each take at most a few
+        milliseconds.
+
+        Returns:
+            An iterator over the pieces of the serialized state.
         """
         ...
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
-        """Replaces the state by what `freeze` gave under this version, the own or an older one.
+        """Replace the state with that of a snapshot.
 
-        Version 0, with no pieces: the snapshot was written before this table existed. Raises `ValueError` for pieces it cannot read.
+        Args:
+            pieces: The pieces that `freeze` produced.
+            version: The table version that wrote them, which may be older than the current one. Version 0, with no
+                pieces, means that the snapshot predates the table.
+
+        Raises:
+            ValueError: The pieces cannot be read.
         """
         ...

@@ -67,7 +67,8 @@ class Campaigns:
         missing = self._pre_vote.missing(self._library.members)
         if self._log.must_catch_up and missing and now >= self._tell_at:
             LOG.info(
-                "waits_for_members node=%s missing=%s: with a new directory it elects a leader only together with all",
+                "waits_for_members node=%s missing=%s: a node with a new data directory elects a leader only when "
+                "all members are connected",
                 self._name,
                 ",".join(missing),
             )

@@ -88,7 +88,7 @@ class DurableLog:
                 self.stand_back(full, now)
             else:
                 if self.disk_full is not None:
-                    LOG.warning("disk_has_room node=%s: it acknowledges again", self._environment.node)
+                    LOG.warning("disk_has_room node=%s: the node acknowledges writes again", self._environment.node)
                     self.disk_full = None
         acks, self._acks = self._acks, []
         if self.disk_full is None:
@@ -113,9 +113,7 @@ class DurableLog:
 
     def stand_back(self, full: DiskFull, now: float) -> None:
         if self.disk_full is None:
-            LOG.error(
-                "disk_full node=%s: %s; nothing is acknowledged until there is room", self._environment.node, full
-            )
+            LOG.error("disk_full node=%s: %s; no writes are acknowledged until then", self._environment.node, full)
         self.disk_full = str(full)
         self._disk_retry_at = now + DISK_FULL_RETRY_S
         if self._library.is_leader():

@@ -301,7 +301,7 @@ def _check_version() -> None:
     folder = Path(pysyncobj.syncobj.__file__).parent
     for name, digest in PINNED.items():
         if hashlib.sha256((folder / name).read_bytes()).hexdigest() != digest:
-            raise RuntimeError(f"pysyncobj's {name} is not that of version 0.3.17: install the locked packages again")
+            raise RuntimeError(f"pysyncobj's {name} differs from version 0.3.17: reinstall the locked dependencies")
 
 
 def _replace_globals(journal: Journal, clock: Callable[[], float], receive: Callable[[float], None]) -> None:

@@ -64,17 +64,17 @@ def refusal(
     connected lags, None if unknown."""
     added, removed = set(change.after) - set(change.before), set(change.before) - set(change.after)
     if known:
-        return "this very change was made before"
+        return "this change has already been made"
     if change_in_log or not own_term_applied:
-        return "an earlier change, or the first entry of this leader, is not applied yet"
+        return "an earlier change, or this leader's first entry, has not been applied yet"
     if proposer_lags:
-        return "its proposer had not applied the last change"
+        return "the proposing node had not applied the previous change"
     if tuple(sorted(group)) != tuple(sorted(change.before)):
-        return f"the group is {', '.join(group)} now"
+        return f"the members are now {', '.join(group)}"
     if len(added) + len(removed) != 1 or not change.after:
-        return "one node at a time is added or removed"
+        return "only one node at a time can be added or removed"
     if leader in removed:
-        return "the leader hands its leadership over before it is removed"
+        return "the leader must transfer leadership before it is removed"
     for node in added:
         missing = missing_entries.get(node)
         if missing is None or missing > CATCH_UP_ENTRIES_MAX:

@@ -42,7 +42,7 @@ class MessageHandlers:
     def handle(self, peer: str, message: dict[str, Any]) -> None:
         wrong = messages.fault(message)
         if wrong is not None:
-            LOG.warning("message_refused node=%s peer=%s: it %s", self._name, peer, wrong)
+            LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, wrong)
             return
         match message["type"]:
             case "append_entries":
@@ -87,7 +87,9 @@ class MessageHandlers:
             self._links.send(peer, {"type": "newer_term", "term": own_term})
             return False
         if self._library.is_leader() and term == own_term:
-            self.broken = RuntimeError(f"{peer} and {self._name} both lead term {term}: this node stops")
+            self.broken = RuntimeError(
+                f"{peer} and {self._name} are both the leader of term {term}: stopping this node"
+            )
             return False
         if term > own_term or self._library.vote is None:
             self._campaigns.adopt(term, vote=peer)  # counts as a vote, for a node may have forgotten that it gave one
@@ -160,7 +162,7 @@ class MessageHandlers:
             self._log.stand_back(full, self._clock())
             return
         except ValueError as error:
-            LOG.warning("snapshot_refused node=%s peer=%s: %s; it is asked for anew", self._name, peer, error)
+            LOG.warning("snapshot_refused node=%s peer=%s: %s; requesting it again", self._name, peer, error)
             receiver = self._snapshots.receiver(*wanted)
         answer = {
             "type": "snapshot_ack",

@@ -54,7 +54,7 @@ FIELDS: dict[str, dict[str, type]] = {
 def fault(message: Any) -> str | None:
     """Why `message` is none of the above; None when it is one."""
     if not isinstance(message, dict):
-        return "is no map"
+        return "is not a map"
     kind_of = message.get("type")
     fields = FIELDS.get(kind_of) if isinstance(kind_of, str) else None
     if fields is None:

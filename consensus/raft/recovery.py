@@ -19,7 +19,7 @@ def align(journal: Journal, start: Snapshot | None) -> None:
     """Raises `DataDirectoryError`."""
     if start is None:
         if len(journal) and journal[0][1] > 1:
-            raise DataDirectoryError(f"the journal begins at entry {journal[0][1]} but no snapshot is there: {REJOIN}")
+            raise DataDirectoryError(f"the journal begins at entry {journal[0][1]}, but there is no snapshot: {REJOIN}")
         return
     command, index, term = start.head.last
     if len(journal) and journal[0][1] > index:

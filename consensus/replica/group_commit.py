@@ -96,7 +96,7 @@ class GroupCommit:
         if len(self.waiting) >= CALLS_MAX or self.waiting_bytes + call.size_bytes > CALLS_BYTES_MAX:
             call.fail(
                 Refused(
-                    f"{len(self.waiting)} calls of {self.waiting_bytes} bytes already wait for the ledger: "
+                    f"{len(self.waiting)} calls ({self.waiting_bytes} bytes) are already queued for the ledger: "
                     "slow down and try again"
                 )
             )
@@ -116,13 +116,15 @@ class GroupCommit:
         try:
             proposer, seq, position = (int(part) for part in call_id.split("-"))
         except ValueError:
-            call.fail(Refused(f"{call_id!r} is no id of a call"))
+            call.fail(Refused(f"{call_id!r} is not a call ID: pass OutcomeUnknown.call_id"))
             return
         kept = self.unknown.get(seq)
         entry = self.in_flight.get(seq)
         if proposer != self.proposer or (kept is None and (entry is None or position in entry.calls)):
             call.fail(
-                OutcomeUnknown(f"call {call_id} is not known any more in this process: ask for the state instead")
+                OutcomeUnknown(
+                    f"call {call_id} is not known in this process and cannot be repeated: read the current state instead"
+                )
             )
         elif entry is not None:
             entry.calls[position] = call
@@ -170,7 +172,7 @@ class GroupCommit:
             data = encode_entry(Entry(self.proposer, seq, settled, time_ms, commands))
         except (OverflowError, TypeError, ValueError) as error:
             for call in calls:
-                call.fail(Refused(f"a value in this call, or beside it, cannot be logged: {error}"))
+                call.fail(Refused(f"a value in this call, or in one batched with it, cannot be encoded: {error}"))
             return None
         if calls[0].alone:
             data = MEMBERSHIP + data
@@ -222,7 +224,9 @@ class GroupCommit:
             return
         if answers is None:
             for call in entry.calls.values():
-                call.fail(OutcomeUnknown("the ledger has forgotten the answer: ask for the state instead"))
+                call.fail(
+                    OutcomeUnknown("the ledger no longer has the answer to this call: read the current state instead")
+                )
             return
         if entry.unknown:
             self._keep(seq, entry, answers, now)
@@ -265,7 +269,7 @@ class GroupCommit:
             for call in self.waiting:
                 if call.deadline <= now:
                     self.waiting_bytes -= call.size_bytes
-                    call.fail(NoQuorum("no majority of the group answered in time; nothing was changed"))
+                    call.fail(NoQuorum("no quorum was reachable in time; nothing was changed"))
                 else:
                     on_time.append(call)
             self.waiting = on_time
@@ -276,7 +280,7 @@ class GroupCommit:
                 entry.calls.pop(position).finish(
                     None,
                     OutcomeUnknown(
-                        "proposed, but no answer in time: it may or may not take effect",
+                        "the call was proposed but not answered in time: it may or may not take effect",
                         f"{self.proposer}-{seq}-{position}",
                     ),
                 )
@@ -323,4 +327,4 @@ def _finish_change(call: Call, group: tuple[str, ...]) -> None:
     if wanted == list(group):
         call.finish(wanted, None)
     else:
-        call.fail(OutcomeUnknown("the group may have been changed meanwhile: look at it, and ask again"))
+        call.fail(OutcomeUnknown("another membership change may have intervened: check the members and try again"))

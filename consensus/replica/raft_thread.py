@@ -118,7 +118,7 @@ class RaftThread:
         if self.failure is not None or self._stopping.is_set():
             call.fail(Refused(f"the key service of {self.node} is not running"))
         elif self._calls.qsize() + len(self._held) >= CALLS_MAX:
-            call.fail(Refused(f"{CALLS_MAX} calls already wait for the ledger: slow down and try again"))
+            call.fail(Refused(f"{CALLS_MAX} calls are already queued for the ledger: slow down and try again"))
         else:
             self._calls.put((call, call_id))
             if self._ended:  # it has looked for calls for the last time, maybe before this one
@@ -205,7 +205,7 @@ class RaftThread:
                 self._calls.get_nowait()[0].fail(Refused(self._ended))
 
     def _end_calls(self) -> None:
-        how = "stopped" if self.failure is None else f"stopped by a fault: {self.failure}"
+        how = "stopped" if self.failure is None else f"stopped because of an error: {self.failure}"
         reason = f"the key service of {self.node} has {how}"
         self._ended = reason
         self._refuse_waiting()

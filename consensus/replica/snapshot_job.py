@@ -53,7 +53,7 @@ class SnapshotJob:
         try:
             return self._step(raft, ledger, now)
         except DiskFull as full:
-            LOG.error("snapshot_put_off: %s; it is tried again in %g s", full, RETRY_S)
+            LOG.error("snapshot_put_off: %s; retrying in %g s", full, RETRY_S)
             self.abort()
             self._begun_at = now - self._config.snapshot_every_s + RETRY_S
             return None

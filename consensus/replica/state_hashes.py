@@ -50,7 +50,8 @@ class StateHashes:
             common, count = counts.most_common(1)[0]
             if common != own and is_majority(count, group):
                 return (
-                    f"the state of {self._node} at entry {index} differs from that of {count} of {len(group)} nodes: "
-                    "it stops. Move its data directory away and start it anew; keep the directory for a report"
+                    f"the state of {self._node} at entry {index} differs from that of {count} of {len(group)} "
+                    "nodes, so the node is stopping. Move its data directory away and restart it; keep the "
+                    "directory for a bug report"
                 )
         return None

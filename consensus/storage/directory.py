@@ -143,7 +143,7 @@ def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str,
         for name in ours:
             disk.remove(name)
     elif ours:
-        raise DataDirectoryError(f"the file identity is missing although {min(ours)} is there: restore it, or {REJOIN}")
+        raise DataDirectoryError(f"the identity file is missing although {min(ours)} exists: restore it, or {REJOIN}")
     else:
         disk.create(FIRST_START_NAME).close()
     disk.sync_directory()
@@ -196,8 +196,8 @@ def _read_identity(disk: Disk, cluster: str, node: str) -> _Identity:
 def _refuse_old_layout(names: set[str]) -> None:
     if names & {"journal", "vote"}:
         raise DataDirectoryError(
-            f"the data directory has format 1, this program reads format {FORMAT_VERSION}: stop all nodes and start them "
-            f"with new directories, or, if the other nodes have the new format already, {REJOIN}"
+            f"the data directory has format 1, but this version reads format {FORMAT_VERSION}: stop all nodes and "
+            f"start them with new directories, or, if the other nodes already use the new format, {REJOIN}"
         )
 
 

@@ -24,10 +24,10 @@ class DiskFull(OSError):
     later."""
 
     def __init__(self, what: str, cause: OSError) -> None:
-        why, do = "the disk is full", "make room"
+        why, do = "the disk is full", "free some disk space"
         if cause.errno in _NO_DESCRIPTOR:
-            why, do = "this process can open no more files", "raise the limit of open files"
-        super().__init__(cause.errno, f"{why}: {what}; {do}, the node then goes on")
+            why, do = "this process cannot open any more files", "raise the limit of open files"
+        super().__init__(cause.errno, f"{why}: {what}; {do} and the node will continue")
 
 
 class DiskFailed(OSError):
@@ -38,7 +38,7 @@ class DiskFailed(OSError):
         self._path = path
 
     def __str__(self) -> str:
-        return f"{self._path} cannot be written: {self.strerror}. Start the node again when its disk works, or with an empty one"
+        return f"{self._path} cannot be written: {self.strerror}. Repair or replace the disk, then restart the node"
 
 
 def is_full(error: OSError) -> bool:

@@ -37,6 +37,14 @@ SEGMENT_BYTES_MAX = 64 << 20  # dropped as a whole; one is read in well under a 
 
 
 class SyncMode(Enum):
+    """When a node flushes its Raft log to disk.
+
+    Attributes:
+        ALWAYS: Every entry is flushed before it is acknowledged.
+        INTERVAL: Marks, barriers and lease renewals are flushed every 0.2 seconds, and all other entries before they
+            are acknowledged. A power failure on a quorum of nodes can lose the latest marks.
+    """
+
     ALWAYS = "always"
     INTERVAL = "interval"
 
@@ -85,7 +93,7 @@ class Journal:
         if len(data) > RECORD_BYTES_MAX:
             raise ValueError(f"an entry of {len(data)} bytes is too large for the journal")
         if idx != self._next_index and self._next_index is not None:
-            raise ValueError(f"entry {idx} cannot stand where entry {self._next_index} is due")
+            raise ValueError(f"cannot append entry {idx}: the next entry must be {self._next_index}")
         self._next_index = idx + 1
         self._entries.append((data, idx, term))
         self._record(KIND_ENTRY, idx, term, data)

@@ -26,7 +26,7 @@ from quorate.consensus.errors import DataDirectoryError
 
 FORMAT_VERSION = 2  # 1 was one file `journal` and one file `vote`, without a header
 RECORD_BYTES_MAX = 1 << 24  # an entry stays below 64 KiB; more than this is a length that rotted
-REJOIN = "move the data directory away and start the node anew: it then gets everything from the other nodes"
+REJOIN = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
 LogEntry = tuple[bytes, int, int]  # command, index, term: the library's order
 
@@ -77,18 +77,18 @@ def encode_header(kind: FileKind, *, cluster: str, node: str, extra: tuple[Any, 
 def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, node: str | None) -> Header:
     """`cluster`, `node` None: of any. Raises `Damaged`, or `DataDirectoryError` for another version, cluster or node."""
     if len(data) < _HEADER.size:
-        raise Damaged(0, "the header is cut short")
+        raise Damaged(0, "the header is truncated")
     magic, version, size = _HEADER.unpack_from(data)
     if magic != kind.value or size > len(data) or size < _HEADER.size + _CRC.size:
-        raise Damaged(0, "it does not begin with its header")
+        raise Damaged(0, "the header is missing")
     end = size - _CRC.size
     checksum = crc32c(data[:end])
     if _CRC.unpack_from(data, end)[0] != checksum:
         raise Damaged(0, "the checksum of its header does not match")
     if version > FORMAT_VERSION:
         raise DataDirectoryError(
-            f"{name} has format {version}, this program knows formats up to {FORMAT_VERSION}: "
-            f"start the newer program, or {REJOIN}"
+            f"{name} has format {version}, but this version supports formats up to {FORMAT_VERSION}: run the newer "
+            f"version, or {REJOIN}"
         )
     unpacker = msgpack.Unpacker()
     unpacker.feed(data[_HEADER.size : end])
@@ -110,7 +110,7 @@ def open_body(data: bytes, place: int) -> Any:
     """Raises `Damaged`."""
     start = place + _LENGTHS.size
     if start > len(data):
-        raise Damaged(place, "it is cut short")
+        raise Damaged(place, "the record is truncated")
     length, checksum = _LENGTHS.unpack_from(data, place)
     body = data[start : start + length]
     if length == 0 or len(body) != length or crc32c(body) != checksum:

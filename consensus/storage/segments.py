@@ -85,7 +85,7 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Fou
             raise DataDirectoryError(f"segment {number} of the journal is missing: restore it, or {REJOIN}")
     if max(names) > expected.last_segment:
         raise DataDirectoryError(
-            f"{names[max(names)]} is newer than the vote files: they were replaced by old ones; {REJOIN}"
+            f"{names[max(names)]} is newer than the vote files, which must have been replaced by old copies: {REJOIN}"
         )
     segments, entries = [], list[LogEntry]()
     for number in sorted(names):
@@ -94,7 +94,7 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Fou
         size = disk.size_bytes(segment.name)
         synced_bytes = expected.synced_bytes if number == expected.last_segment else size
         if result.good_bytes < synced_bytes or result.proof is not None:
-            raise _damage(segment.name, result.good_bytes, "what stands there was acknowledged and is damaged")
+            raise _damage(segment.name, result.good_bytes, "the damaged data had been acknowledged")
         if result.good_bytes < size:
             _cut_tail(disk, segment.name, result.good_bytes, size, repairs)
     return Found(
@@ -113,7 +113,9 @@ def _names(disk: Disk) -> dict[int, str]:
         if match := _NAME.fullmatch(name):
             number = int(match[1])
             if number in names:
-                raise DataDirectoryError(f"{names[number]} and {name} have the same number, one is foreign: {REJOIN}")
+                raise DataDirectoryError(
+                    f"{names[number]} and {name} have the same number, so one of them does not belong here: {REJOIN}"
+                )
             names[number] = name
     return names
 
@@ -131,7 +133,7 @@ def _remove_unborn(
     disk.remove(name)
     disk.sync_directory()
     del names[number]
-    repairs.append(f"{name} was being created when the node ended, nothing was in it: removed")
+    repairs.append(f"removed the empty segment {name}, which was being created when the node stopped")
 
 
 def _read_segment(
@@ -155,8 +157,8 @@ def _cut_tail(disk: Disk, name: str, good_bytes: int, size: int, repairs: list[s
     finally:
         file.close()
     repairs.append(
-        f"{name}: the last {size - good_bytes} bytes, from byte {good_bytes} on, were torn when the node ended; "
-        "they had not been acknowledged and are cut off"
+        f"{name}: truncated a torn write of {size - good_bytes} bytes at byte {good_bytes}; the data had not been "
+        "acknowledged"
     )
 
 

@@ -80,7 +80,7 @@ class SnapshotStore:
                     self._bad.add(name)
                     self.damaged.append(f"{name} is damaged at byte {damage.place} ({damage}).")
             if self._bad:
-                raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other: {REJOIN}")
+                raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN}")
             return None
 
     def older_index(self) -> int | None:
@@ -179,7 +179,7 @@ class SnapshotWriter:
     def finish(self) -> None:
         """Raises `DiskFull` or `OSError`; then there is no snapshot."""
         if self._file.ended:
-            raise ValueError("this snapshot was given up")
+            raise ValueError("this snapshot was aborted")
         self._append(self._hash.digest())
         self._file.install(lambda name: self._install(name, self._head.last))
 
@@ -250,7 +250,7 @@ class SnapshotReceiver:
         if offset != self.offset or self.ended:
             return
         if offset + len(chunk) > self.wanted[2]:
-            raise ValueError(f"a snapshot of {self.wanted[2]} bytes was announced, more came")
+            raise ValueError(f"received more than the announced {self.wanted[2]} bytes of a snapshot")
         self._file.append(chunk)
 
     def finish(self) -> Snapshot:
@@ -259,13 +259,13 @@ class SnapshotReceiver:
         try:
             data = b"" if self.ended else self._disk.read(self._file.name)
             if len(data) != size_bytes or data[-_DIGEST_BYTES:] != sha256:
-                raise Damaged(0, "it is not what was announced")
+                raise Damaged(0, "it does not match the announced snapshot")
             snapshot = decode_snapshot(data, "the snapshot", self._cluster)
             if snapshot.head.last[1:] != (index, term):
                 raise Damaged(0, f"it ends at entry {snapshot.head.last[1]}, not {index}")
         except (ValueError, DataDirectoryError) as error:
             self._file.remove()
-            raise ValueError(f"a received snapshot was thrown away: {error}") from error
+            raise ValueError(f"a received snapshot was discarded: {error}") from error
         self._file.install(lambda name: self._install(name, snapshot.head.last))
         return snapshot
 
@@ -278,7 +278,7 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
     header = read_header(data, FileKind.SNAPSHOT, name=name, cluster=cluster, node=None)
     end = len(data) - _DIGEST_BYTES
     if end < header.size_bytes:
-        raise Damaged(len(data), "it is cut short")
+        raise Damaged(len(data), "the snapshot is truncated")
     sections: list[tuple[str, bytes]] = []
     place = header.size_bytes
     while place < end:
@@ -287,24 +287,24 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
     if hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
         raise Damaged(end, "its SHA-256 does not match")
     if not sections or sections[0][0] != _HEAD:
-        raise Damaged(header.size_bytes, "it does not begin with its head")
+        raise Damaged(header.size_bytes, "the first section is not the snapshot head")
     return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1])), sections=sections[1:])
 
 
 def _read_section(data: bytes, place: int, end: int) -> tuple[tuple[str, bytes], int]:
     name_start = place + _SECTION.size
     if name_start > end:
-        raise Damaged(place, "it is cut short")
+        raise Damaged(place, "the snapshot is truncated")
     length, checksum, name_length, version = _SECTION.unpack_from(data, place)
     start = name_start + name_length
     stop = start + length
     if stop > end:
-        raise Damaged(place, "a section is cut short")
+        raise Damaged(place, "a section is truncated")
     view = memoryview(data)
     if crc32c(view[name_start:stop], crc32c(_CHECKED.pack(length, name_length, version))) != checksum:
         raise Damaged(place, "the checksum of a section does not match")
     if version > SECTION_VERSION:
-        raise DataDirectoryError(f"a section of the snapshot has format {version}: start the newer program")
+        raise DataDirectoryError(f"a section of the snapshot has format {version}: run the newer version")
     return (data[name_start:start].decode(), data[start:stop]), stop
 
 
@@ -315,11 +315,11 @@ def _decode_head(value: Any) -> SnapshotHead:
             last=(last[0], last[1], last[2]), before=(before[0], before[1], before[2]), members=tuple(members)
         )
     except (TypeError, ValueError, IndexError, KeyError) as error:
-        raise Damaged(0, "its head is none") from error
+        raise Damaged(0, "the snapshot head is invalid") from error
 
 
 def _index_and_term(name: str) -> tuple[int, int]:
     match = _NAME.fullmatch(name)
     if match is None:
-        raise ValueError(f"{name} is no snapshot")
+        raise ValueError(f"{name} is not a snapshot")
     return int(match[1]), int(match[2])

@@ -60,4 +60,4 @@ class TemporaryFile:
 
 def _name_full_disk(error: OSError) -> None:
     if is_full(error):
-        raise DiskFull("a snapshot does not fit", error) from error
+        raise DiskFull("a snapshot cannot be written", error) from error

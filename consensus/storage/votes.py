@@ -63,7 +63,7 @@ class VoteSlots:
             try:
                 found.append((*_read(disk.read(name), name, cluster, node), place))
             except Damaged as damage:
-                self.repairs.append(f"{name} was damaged ({damage}) and is written anew from the other slot")
+                self.repairs.append(f"{name} was damaged ({damage}) and was rewritten from the other slot")
         if not found:
             raise DataDirectoryError(f"{SLOT_NAMES[0]} and {SLOT_NAMES[1]} are both damaged: {REJOIN}")
         self._counter, self.vote, newest = max(found, key=lambda slot: slot[0])
@@ -99,7 +99,7 @@ class VoteSlots:
 def _header(cluster: str, node: str) -> bytes:
     header = encode_header(FileKind.VOTE, cluster=cluster, node=node)
     if len(header) > SLOT_BYTES:
-        raise ValueError(f"cluster {cluster!r} and node {node!r} have too long names")
+        raise ValueError(f"the names of cluster {cluster!r} and node {node!r} are too long: shorten them")
     return header
 
 

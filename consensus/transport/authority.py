@@ -32,6 +32,15 @@ COMMON_NAME_LETTERS_MAX = 64  # by X.509
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MadeCertificate:
+    """A newly written certificate and its private key.
+
+    Attributes:
+        certificate: The path of the certificate.
+        key: The path of the private key.
+        expires: The expiry time, in UTC.
+        replaced: Whether existing files were overwritten.
+    """
+
     certificate: Path
     key: Path
     expires: datetime
@@ -39,10 +48,24 @@ class MadeCertificate:
 
 
 def make_authority(directory: Path, *, overwrite: bool = False, days: float = CA_DAYS) -> MadeCertificate:
-    """Writes ca.crt and ca.key. Raises `CertificateError`, also when there is one and `overwrite` is not set."""
+    """Create the cluster's certificate authority (CA) as `ca.crt` and `ca.key`.
+
+    Anyone who has `ca.key` can create member certificates, so do not copy it to the nodes.
+
+    Args:
+        directory: Where to write the files. It is created if needed.
+        overwrite: Replace an existing CA, which invalidates every certificate that it signed.
+        days: The validity period.
+
+    Returns:
+        The paths and expiry time of the new certificate.
+
+    Raises:
+        CertificateError: The files cannot be written, or exist without `overwrite`.
+    """
     certificate_path, key_path = directory / "ca.crt", directory / "ca.key"
     replaced = _check_absent(
-        (certificate_path, key_path), overwrite, "replacing it makes the certificates of all nodes worthless"
+        (certificate_path, key_path), overwrite, "replacing it invalidates the certificates of all nodes"
     )
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "quorate authority")])
@@ -62,7 +85,21 @@ def make_authority(directory: Path, *, overwrite: bool = False, days: float = CA
 def make_node_certificate(
     directory: Path, node: str, *, overwrite: bool = False, days: float = NODE_DAYS
 ) -> MadeCertificate:
-    """For the node that listens on `node` ("host:port"), signed by the authority in `directory`. Raises `CertificateError`."""
+    """Create a node's certificate and private key, signed by the cluster's certificate authority (CA).
+
+    Args:
+        directory: The directory that contains the CA. The new files are written there.
+        node: The node's peer address, as `host:port`.
+        overwrite: Replace existing files.
+        days: The validity period, which ends no later than the CA certificate's.
+
+    Returns:
+        The paths and expiry time of the new certificate.
+
+    Raises:
+        CertificateError: The name is invalid, the CA is missing or expired, or the files cannot be written or exist
+            without `overwrite`.
+    """
     try:
         host, _ = split_address(node)
     except ValueError as error:
@@ -75,9 +112,23 @@ def make_node_certificate(
 def make_worker_certificate(
     directory: Path, worker: str, *, overwrite: bool = False, days: float = NODE_DAYS
 ) -> MadeCertificate:
-    """For a remote worker: nodes let it run tasks, and never take it for one of them. Raises `CertificateError`."""
+    """Create a remote worker's certificate and private key. The certificate cannot be used to join as a node.
+
+    Args:
+        directory: The directory that contains the certificate authority (CA). The new files are written there.
+        worker: The worker's name, made of ASCII letters, digits, `.`, `_` and `-`.
+        overwrite: Replace existing files.
+        days: The validity period, which ends no later than the CA certificate's.
+
+    Returns:
+        The paths and expiry time of the new certificate.
+
+    Raises:
+        CertificateError: The name is invalid, the CA is missing or expired, or the files cannot be written or exist
+            without `overwrite`.
+    """
     if not worker or not worker.isascii() or not all(each.isalnum() or each in "._-" for each in worker):
-        raise CertificateError(f"{worker!r} is no name for a worker: use letters, digits, '.', '_' and '-'")
+        raise CertificateError(f"{worker!r} is not a valid worker name: use letters, digits, '.', '_' and '-'")
     files = TlsFiles.of_worker(directory, worker)
     names = [x509.UniformResourceIdentifier(WORKER_URI_PREFIX + worker)]
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -94,13 +145,13 @@ def _make_signed(
     days: float,
 ) -> MadeCertificate:
     replaced = _check_absent((files.certificate, files.key), overwrite, f"it is the identity of {who}")
-    authority = load_certificate(files.ca, "the authority's certificate")
+    authority = load_certificate(files.ca, "the CA certificate")
     authority_key = _load_key(files.ca.with_suffix(".key"), authority)
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
     ends = min(now + timedelta(days=days), authority.not_valid_after_utc)
     if authority.not_valid_after_utc <= now:
-        raise CertificateError(f"{files.ca} has expired: make a new authority by `quorate certs ca`")
+        raise CertificateError(f"{files.ca} has expired: create a new certificate authority with `quorate certs ca`")
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"quorate {who}"[:COMMON_NAME_LETTERS_MAX])])
     certificate = (
         _builder(name, authority.subject, key, now, ends, authority_key)
@@ -161,14 +212,14 @@ def _names(node: str, host: str) -> list[x509.GeneralName]:
         except ValueError:
             return [uri, x509.DNSName(host)]
     except ValueError:
-        raise CertificateError(f"{host!r} is no host name: write it in ASCII letters") from None
+        raise CertificateError(f"{host!r} is not a valid host name: use ASCII characters") from None
 
 
 def _load_key(path: Path, authority: x509.Certificate) -> ec.EllipticCurvePrivateKey:
     try:
-        key = load_pem_private_key(read(path, "the authority's key"), None)
+        key = load_pem_private_key(read(path, "the CA private key"), None)
     except (ValueError, TypeError):
-        raise CertificateError(f"{path} is no private key in PEM form without a password") from None
+        raise CertificateError(f"{path} is not an unencrypted private key in PEM format") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != authority.public_key():
         raise CertificateError(f"{path} is not the key of the authority in {path.with_suffix('.crt')}")
     return key
@@ -178,7 +229,7 @@ def _check_absent(paths: tuple[Path, ...], overwrite: bool, warning: str) -> boo
     """Whether something is replaced. Raises `CertificateError` unless `overwrite` is set."""
     existing = [path for path in paths if path.exists()]
     if existing and not overwrite:
-        raise CertificateError(f"{existing[0]} exists and {warning}: give --overwrite to replace it all the same")
+        raise CertificateError(f"{existing[0]} exists and {warning}: pass --overwrite to replace it anyway")
     return bool(existing)
 
 

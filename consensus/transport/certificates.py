@@ -22,21 +22,44 @@ from quorate.consensus.transport.stream import Cipher
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsFiles:
+    """The paths of the PEM files that a node or worker needs for mutual TLS.
+
+    Attributes:
+        ca: The certificate of the cluster's certificate authority.
+        certificate: The node's or worker's certificate.
+        key: Its unencrypted private key.
+    """
+
     ca: Path
     certificate: Path
     key: Path
 
     @classmethod
     def of_node(cls, directory: Path, node: str) -> TlsFiles:
-        """As `quorate certs` names them."""
+        """Return the paths that `quorate certs` uses for a node.
+
+        Args:
+            directory: The certificate directory.
+            node: The node's peer address, as `host:port`.
+        """
         return cls._named(directory, "node-" + node.replace("[", "").replace("]", "").replace(":", "-"))
 
     @classmethod
     def of_worker(cls, directory: Path, worker: str) -> TlsFiles:
+        """Return the paths that `quorate certs` uses for a remote worker.
+
+        Args:
+            directory: The certificate directory.
+            worker: The worker's name.
+        """
         return cls._named(directory, f"worker-{worker}")
 
     def contents(self) -> tuple[bytes, ...]:
-        """Raises `OSError`."""
+        """Return the contents of the CA certificate, the certificate and the key, in that order.
+
+        Raises:
+            OSError: A file cannot be read.
+        """
         return tuple(path.read_bytes() for path in (self.ca, self.certificate, self.key))
 
     @classmethod
@@ -52,12 +75,12 @@ class TlsContexts:
 
 def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
     """Reads and tries the files of `node`. Raises `CertificateError` with what is wrong and in which file."""
-    load_certificate(files.ca, "the authority's certificate")
+    load_certificate(files.ca, "the CA certificate")
     certificate = load_certificate(files.certificate, f"the certificate of node {node}")
     _check_dates(files.certificate, certificate, datetime.now(UTC))
     if URI_PREFIX + node not in certified_uris(certificate):
         raise CertificateError(
-            f"{files.certificate} does not name node {node}: make its own by `quorate certs node {node}`"
+            f"{files.certificate} does not name node {node}: create the node's certificate with `quorate certs node {node}`"
         )
     _check_key(files.key)
     contexts = TlsContexts(
@@ -69,7 +92,15 @@ def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
 
 
 def certificate_end(files: TlsFiles, node: str) -> datetime:
-    """When that of `node` expires. Raises `CertificateError` if these files cannot be used now."""
+    """Validate a node's TLS files and return the expiry time of its certificate.
+
+    Args:
+        files: The node's TLS files.
+        node: The node's peer address, which the certificate must name.
+
+    Raises:
+        CertificateError: The files are missing, expired, inconsistent, or issued for another node.
+    """
     tls_contexts(files, node)
     return load_certificate(files.certificate, f"the certificate of node {node}").not_valid_after_utc
 
@@ -80,7 +111,7 @@ def tls_trouble(error: ssl.SSLError, who: str) -> str:
         return f"the certificate of {who} is not accepted: {error.verify_message}"
     reason = (error.reason or str(error)).replace("_", " ").lower()
     if "did not return a certificate" in reason:
-        return f"{who} shows no certificate"
+        return f"{who} presented no certificate"
     if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
         return f"{who} does not accept the certificate of this node: {reason.partition('alert ')[2]}"
     return f"TLS with {who} failed: {reason}"
@@ -91,7 +122,7 @@ def load_certificate(path: Path, what: str) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(read(path, what))
     except ValueError as error:
-        raise CertificateError(f"{path}, {what}, is no certificate in PEM form: {_first_line(error)}") from None
+        raise CertificateError(f"{path}, {what}, is not a certificate in PEM format: {_first_line(error)}") from None
 
 
 def certified_uris(certificate: x509.Certificate) -> list[str]:
@@ -108,14 +139,16 @@ def read(path: Path, what: str) -> bytes:
         return path.read_bytes()
     except OSError as error:
         raise CertificateError(
-            f"{path}, {what}, cannot be read: {error.strerror}; `quorate certs` makes these files"
+            f"{path}, {what}, cannot be read: {error.strerror}; create these files with `quorate certs`"
         ) from None
 
 
 def _check_dates(path: Path, certificate: x509.Certificate, now: datetime) -> None:
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now >= ends:
-        raise CertificateError(f"{path} expired on {ends:%Y-%m-%d %H:%M} UTC: make a new one by `quorate certs node`")
+        raise CertificateError(
+            f"{path} expired on {ends:%Y-%m-%d %H:%M} UTC: create a new one with `quorate certs node`"
+        )
     if now < begins:
         raise CertificateError(f"{path} is not valid before {begins:%Y-%m-%d %H:%M} UTC: check this machine's clock")
 
@@ -124,9 +157,9 @@ def _check_key(path: Path) -> None:
     try:
         load_pem_private_key(read(path, "the private key"), None)
     except TypeError:
-        raise CertificateError(f"{path} is encrypted: a node needs its key without a password") from None
+        raise CertificateError(f"{path} is encrypted: a node needs a private key without a password") from None
     except ValueError as error:
-        raise CertificateError(f"{path} is no private key in PEM form: {_first_line(error)}") from None
+        raise CertificateError(f"{path} is not a private key in PEM format: {_first_line(error)}") from None
 
 
 def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:

@@ -111,7 +111,7 @@ class Dialer:
         if code:
             raise OSError(code, os.strerror(code))
         if sock.getsockname() == sock.getpeername():
-            raise OSError(errno.ECONNREFUSED, "the call reached its own socket")  # TCP allows it on loopback
+            raise OSError(errno.ECONNREFUSED, "the socket connected to itself")  # TCP allows it on loopback
         cipher = call.stream.cipher
         call.state = ConnectionState.GREETING if cipher is None else ConnectionState.SECURING
         if cipher is not None:

@@ -39,7 +39,7 @@ class FrameWriter:
             body: bytes = self._packer.pack(message)
         except (TypeError, ValueError, OverflowError) as error:
             self._packer.reset()  # else the half that was packed would stand before the next message
-            raise FrameError(f"a message of type {message.get('type')!r} is no plain data: {error}") from None
+            raise FrameError(f"a message of type {message.get('type')!r} is not plain data: {error}") from None
         if len(body) > FRAME_BYTES_MAX:
             kind = message.get("type")
             raise FrameError(f"a message of type {kind!r} takes {len(body)} bytes, the limit is {FRAME_BYTES_MAX}")
@@ -92,7 +92,7 @@ def _unpack(body: bytes | bytearray) -> dict[str, Any]:
         )
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         said = str(error) or type(error).__name__
-        raise FrameError(f"a frame of {len(body)} bytes is no msgpack of plain data: {said}") from None
+        raise FrameError(f"a frame of {len(body)} bytes is not valid msgpack of plain data: {said}") from None
     if not isinstance(message, dict) or not isinstance(message.get("type"), str):
         raise FrameError("a frame holds no message: a map with a type was expected")
     return message

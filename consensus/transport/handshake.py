@@ -108,7 +108,7 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
             sentence = _text(message, "sentence", SENTENCE_LETTERS_MAX)
             return Refusal(reason=reason, sentence="".join(c if c.isprintable() else "?" for c in sentence))
         case other:
-            raise FrameError(f"a message of type {other[:40]!r} came before the greeting was over")
+            raise FrameError(f"a message of type {other[:40]!r} arrived before the handshake was complete")
 
 
 def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
@@ -137,7 +137,10 @@ def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collectio
     if called.cluster != own.cluster:
         return _other_cluster(own, called)
     if called.node != to:
-        return Refusal(reason=Reason.ANOTHER_NODE, sentence=f"{to} was called and {called.node} answered there")
+        return Refusal(
+            reason=Reason.ANOTHER_NODE,
+            sentence=f"connected to {to}, but {called.node} answered: correct the address in --peers or --listen",
+        )
     if welcome.protocol != choose_protocol(called, own) or abs(called.format - own.format) > 1:
         return _other_version(own, called)
     return _certificate_refusal(called.node, certified) or Confirm()
@@ -153,7 +156,10 @@ def _certificate_refusal(node: str, certified: Collection[str] | None) -> Refusa
     if certified is None or URI_PREFIX + node in certified:
         return None
     named = ", ".join(uri.removeprefix(URI_PREFIX) for uri in certified if uri.startswith(URI_PREFIX))
-    sentence = f"the certificate of node {node} names {named[:NAME_LETTERS_MAX] or 'no node'}: make one by `quorate certs node {node}`"
+    sentence = (
+        f"the certificate of node {node} names {named[:NAME_LETTERS_MAX] or 'no node'}: create the right one with "
+        f"`quorate certs node {node}`"
+    )
     return Refusal(reason=Reason.CERTIFICATE, sentence=sentence[:SENTENCE_LETTERS_MAX])
 
 
@@ -170,8 +176,8 @@ def _other_version(own: Identity, theirs: Identity) -> Refusal:
         )
         return Refusal(reason=Reason.PROTOCOL, sentence=sentence[:SENTENCE_LETTERS_MAX])
     sentence = (
-        f"node {own.node} has format {own.format}, {theirs.node} has {theirs.format}: "
-        "only neighbouring versions work together, upgrade one version at a time"
+        f"node {own.node} has format {own.format}, {theirs.node} has {theirs.format}: only adjacent versions are "
+        "compatible, so upgrade one version at a time"
     )
     return Refusal(reason=Reason.FORMAT, sentence=sentence[:SENTENCE_LETTERS_MAX])
 
@@ -189,9 +195,9 @@ def _identity_from_map(message: dict[str, Any]) -> Identity:
 def _text(message: dict[str, Any], field: str, letters_max: int = NAME_LETTERS_MAX) -> str:
     value = message.get(field)
     if not isinstance(value, str) or not 0 < len(value) <= letters_max:
-        raise FrameError(f"{message['type']} has no {field}: a text of 1 to {letters_max} letters was expected")
+        raise FrameError(f"{message['type']} has no {field}: expected a string of 1 to {letters_max} characters")
     if not value.isprintable() and field != "sentence":
-        raise FrameError(f"{message['type']} has a {field} with letters that cannot be printed")
+        raise FrameError(f"{message['type']} has a {field} with unprintable characters")
     return value
 
 

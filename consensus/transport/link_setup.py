@@ -92,7 +92,7 @@ class LinkSetup:
             except OSError as error:
                 self._accept_at = now + ACCEPT_PAUSE_S
                 self._selector.unregister(self._listener.sock)
-                sentence = f"accepting pauses for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
+                sentence = f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
                 self.say(self._own.node, Reason.TOO_MANY, sentence)
                 return
             if accepted is None:
@@ -156,12 +156,13 @@ class LinkSetup:
     def _read(self, connection: Connection) -> None:
         data = connection.stream.read(self._buffer)
         if data is None:
-            self._end(connection, f"{connection.who} hung up before the greeting was over")
+            self._end(connection, f"{connection.who} closed the connection during the handshake")
             return
         cipher = connection.stream.cipher
         if cipher is None and connection.heard_at is None and data.startswith(TLS_BEGINS):
             sentence = (
-                f"node {self._own.node} speaks without TLS and was spoken to with it: give all nodes --tls-dir, or none"
+                f"node {self._own.node} does not use TLS but received a TLS connection: set --tls-dir on all nodes "
+                "or on none"
             )
             self._refuse(connection, Refusal(reason=Reason.TLS_UNEXPECTED, sentence=sentence))
             return
@@ -199,7 +200,7 @@ class LinkSetup:
             case Refusal() if connection.is_call:
                 self._was_refused(connection, message)
             case _:
-                raise FrameError(f"{type(message).__name__.lower()} was not expected at this point of the greeting")
+                raise FrameError(f"unexpected {type(message).__name__.lower()} message during the handshake")
 
     def _judge_caller(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
         verdict = judge_hello(hello, self._own, _certified(connection))
@@ -207,9 +208,9 @@ class LinkSetup:
             return verdict
         peer = hello.own.node
         if peer in self.dialer.open and self._own.node > peer:
-            return Refusal(reason=Reason.CROSSED, sentence=f"{self._own.node} is calling {peer} itself")
+            return Refusal(reason=Reason.CROSSED, sentence=f"{self._own.node} is already connecting to {peer}")
         if peer not in self._links and not self.dialer.is_dialled(peer) and len(self._links) >= LINKS_MAX:
-            sentence = f"node {self._own.node} has {LINKS_MAX} links already"
+            sentence = f"node {self._own.node} already has the maximum of {LINKS_MAX} peer connections"
             return Refusal(reason=Reason.TOO_MANY, sentence=sentence)
         if peer in self.dialer.open:
             self.dialer.end(peer)
@@ -255,14 +256,14 @@ class LinkSetup:
         """The peer answers without TLS, and this node wants it. Of such an answer only a refusal is believed."""
         if not connection.is_call:
             connection.stream.cipher = None  # so that the peer can read the reason
-            sentence = f"node {self._own.node} speaks with TLS only: give all nodes --tls-dir"
+            sentence = f"node {self._own.node} requires TLS: set --tls-dir on all nodes"
             self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, sentence=sentence))
             return
         refusal = _refusal_in(data)
         if refusal is not None:
             self._was_refused(connection, refusal)
         else:
-            sentence = f"{connection.peer} answers without TLS: give all nodes --tls-dir"
+            sentence = f"{connection.peer} does not use TLS: set --tls-dir on all nodes"
             self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, sentence=sentence))
 
     def _failed(self, connection: Connection, error: OSError) -> None:
@@ -278,13 +279,13 @@ class LinkSetup:
         elif connection.state is ConnectionState.CONNECTING:
             self._end(connection, f"no answer within {HANDSHAKE_S:g} s")
         else:
-            part = "TLS" if connection.state is ConnectionState.SECURING else "the greeting"
-            sentence = f"{connection.who} did not end {part} within {HANDSHAKE_S:g} s"
+            part = "TLS" if connection.state is ConnectionState.SECURING else "the handshake"
+            sentence = f"{connection.who} did not complete {part} within {HANDSHAKE_S:g} s"
             self._refuse(connection, Refusal(reason=Reason.SILENT, sentence=sentence))
 
     def _unreachable(self, peer: str, sentence: str) -> None:
         if sentence:
-            self.say(peer, Reason.UNREACHABLE, f"{peer} cannot be called: {sentence}")
+            self.say(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {sentence}")
 
     def _make_room(self) -> None:
         """Closes the oldest connection of the host that has most of them, so that a flood from one host displaces only itself."""

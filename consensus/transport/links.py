@@ -208,7 +208,7 @@ class SocketLinks:
                 if mask & selectors.EVENT_READ:
                     data = connection.stream.read(self._buffer)
                     if data is None:
-                        self._lose(connection, "it hung up")
+                        self._lose(connection, "the peer closed the connection")
                         return
                     connection.heard_at = self._now
                     if data:
@@ -250,7 +250,7 @@ class SocketLinks:
         self._events.append(Disconnected(peer))
         self._setup.dialer.lost(peer, self._now)
         if why:
-            self._setup.say(peer, Reason.LOST, f"the link to {peer} ended: {why}")
+            self._setup.say(peer, Reason.LOST, f"lost the connection to {peer}: {why}")
 
     def _look(self, now: float) -> None:
         was_away = now - self._looked_at > AWAY_S and not self._was_away
@@ -259,7 +259,7 @@ class SocketLinks:
         if not was_away:
             for link in list(self._links.values()):
                 if link.heard_at is not None and now - link.heard_at >= IDLE_S:
-                    self._lose(link, f"nothing came for {IDLE_S:g} s")
+                    self._lose(link, f"nothing was received for {IDLE_S:g} s")
         self._setup.look(now)
         if self.identity is not None:
             self.identity.look(now)

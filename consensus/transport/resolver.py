@@ -72,7 +72,7 @@ def split_address(address: str) -> tuple[str, int]:
     """ "host:port" or "[v6]:port". Raises ValueError."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal() or not 0 < int(port) < 65_536:
-        raise ValueError(f"{address!r} is no address: expected host:port")
+        raise ValueError(f"{address!r} is not a valid address: expected host:port")
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 

@@ -21,7 +21,7 @@ class NotTls(OSError):
     """The other side answers without TLS. `data` is what it sent."""
 
     def __init__(self, data: bytes) -> None:
-        super().__init__("the other side speaks without TLS")
+        super().__init__("the peer does not use TLS")
         self.data = data
 
 

@@ -51,7 +51,7 @@ class TlsIdentity:
         if now >= self._say_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
             self._say_at = now + SAY_EVERY_S
             _log.warning(
-                "certificate_expires_soon %s on %s UTC: make a new one by `quorate certs node %s --overwrite`",
+                "certificate_expires_soon %s on %s UTC: renew it with `quorate certs node %s --overwrite`",
                 self._files.certificate,
                 f"{self.ends:%Y-%m-%d %H:%M}",
                 self._node,
@@ -62,7 +62,7 @@ class TlsIdentity:
             self._contexts = tls_contexts(self._files, self._node)
             self.ends = load_certificate(self._files.certificate, "").not_valid_after_utc
         except CertificateError as error:
-            _log.warning("certificate_not_renewed: %s; the old one stays in force", error)
+            _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
             return
         self._say_at = 0.0
         _log.info("certificate_renewed %s until %s UTC", self._files.certificate, f"{self.ends:%Y-%m-%d %H:%M}")

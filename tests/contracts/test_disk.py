@@ -121,4 +121,6 @@ def test_a_disk_that_fails_names_the_file_and_what_to_do(tmp_path: Path) -> None
         file.write(bytes(20))
     file.close()
     assert failed.value.errno == errno.EFBIG
-    assert str(failed.value).startswith(f"{tmp_path}/journal cannot be written: File too large. Start the node again")
+    assert str(failed.value).startswith(
+        f"{tmp_path}/journal cannot be written: File too large. Repair or replace the disk"
+    )

@@ -182,7 +182,7 @@ def test_a_service_starts_once_for_its_tables_hold_its_first_life(address: str, 
     service = KeyService(address, [], tmp_path)
     with service:
         service.barrier()
-    with pytest.raises(Refused, match="make another one"):
+    with pytest.raises(Refused, match="create a new KeyService"):
         service.start()
 
 

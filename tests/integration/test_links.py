@@ -473,7 +473,7 @@ def test_a_peer_that_is_no_address_is_said_and_harms_nobody(
     (third,) = ordered_addresses(1)
     loop.add(third, SocketLinks(third, cluster=CLUSTER, clock=clock)).dial(peer)
     clock.ahead_s = PATIENCE_S + 0.1
-    loop.until(lambda: "cannot be called" in caplog.text)
+    loop.until(lambda: "cannot connect to" in caplog.text)
     assert_works(loop, lesser, greater)
 
 
@@ -561,5 +561,5 @@ def test_without_file_descriptors_it_keeps_listening_and_its_link_works(loop: Lo
         _, errors = process.communicate()
         for stranger in strangers:
             stranger.close()
-    assert b"accepting pauses" in errors
+    assert b"not accepting connections" in errors
     assert b"Traceback" not in errors

@@ -121,7 +121,7 @@ def test_a_certificate_of_another_node_does_not_make_this_one(
 @pytest.mark.parametrize(
     ("kind", "said", "alert"),
     [
-        ("none", "shows no certificate", "certificate required"),
+        ("none", "presented no certificate", "certificate required"),
         ("another authority", "is not accepted: unable to get local issuer certificate", "unknown ca"),
         ("expired", "is not accepted: certificate has expired", "certificate expired"),
         ("old TLS", "failed: unsupported protocol", "protocol version"),
@@ -179,7 +179,7 @@ def test_a_node_without_tls_reads_that_it_is_wanted(loop: Loop, folder: Path, ca
     lesser, greater = ordered_addresses()
     loop.add(lesser, secured(folder, lesser))
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER)).dial(lesser)
-    loop.until(lambda: f"{lesser} refuses this node: node {lesser} speaks with TLS only" in caplog.text)
+    loop.until(lambda: f"{lesser} refuses this node: node {lesser} requires TLS" in caplog.text)
     assert loop.events == {lesser: [], greater: []}
 
 
@@ -189,7 +189,7 @@ def test_a_node_with_tls_reads_that_the_others_have_none(
     lesser, greater = ordered_addresses()
     loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER))
     loop.add(greater, secured(folder, greater)).dial(lesser)
-    loop.until(lambda: f"{lesser} refuses this node: node {lesser} speaks without TLS" in caplog.text)
+    loop.until(lambda: f"{lesser} refuses this node: node {lesser} does not use TLS" in caplog.text)
     assert loop.events == {lesser: [], greater: []}
 
 
@@ -283,7 +283,7 @@ def test_renewed_files_that_cannot_be_used_leave_the_old_ones_in_force(
     before = links.identity.ends
     files(folder, own).certificate.write_text("half of a")
     ahead_s[0] += LOOK_EVERY_S
-    loop.until(lambda: "is no certificate in PEM form" in caplog.text)
+    loop.until(lambda: "is not a certificate in PEM format" in caplog.text)
     honest = RawPeer(loop, own, context(files(folder, peer), folder / "ca.crt"))
     honest.join(peer)
     loop.until(lambda: loop.events[own] == [Connected(peer)])

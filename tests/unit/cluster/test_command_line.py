@@ -44,7 +44,7 @@ NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-
         ([*NODE, "--join"], "--peers"),
         ([*NODE, "--join", "--peers", "h:1"], "--peers"),
         ([*NODE, "--insecure", "--tls-dir", "d"], "--tls-dir"),
-        ([*NODE, "--check", "--tls-dir", "d"], "`quorate certs` makes these files"),
+        ([*NODE, "--check", "--tls-dir", "d"], "create these files with `quorate certs`"),
         (["member", "list"], "QUORATE_API"),
     ],
 )

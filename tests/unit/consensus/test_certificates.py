@@ -63,7 +63,7 @@ def test_keys_are_for_their_owner_alone(folder: Path) -> None:
 
 def test_nothing_is_overwritten_unasked(folder: Path) -> None:
     before = {path: path.read_bytes() for path in folder.iterdir()}
-    with pytest.raises(CertificateError, match="worthless"):
+    with pytest.raises(CertificateError, match="invalidates the certificates of all nodes"):
         make_authority(folder)
     with pytest.raises(CertificateError, match="--overwrite"):
         make_node_certificate(folder, NODE)
@@ -165,5 +165,5 @@ def test_a_worker_gets_a_certificate_that_makes_it_no_node(tmp_path: Path) -> No
     assert certified_uris(certificate) == ["quorate-worker:10.0.0.1-7000"]
     assert "does not name node" in refusal(TlsFiles.of_worker(tmp_path, NODE.replace(":", "-")))
     for name in ("", "a b", "../w1", NODE):
-        with pytest.raises(CertificateError, match="no name for a worker"):
+        with pytest.raises(CertificateError, match="not a valid worker name"):
             make_worker_certificate(tmp_path, name)

@@ -70,12 +70,12 @@ def test_a_newer_format_and_the_old_layout_are_refused_by_name() -> None:
     struct.pack_into("<H", newer, 4, FORMAT_VERSION + 1)
     size = struct.unpack_from("<H", newer, 6)[0]
     struct.pack_into("<I", newer, size - 4, crc32c(bytes(newer[: size - 4])))
-    with pytest.raises(DataDirectoryError, match=f"identity has format {FORMAT_VERSION + 1}, .* start the newer"):
+    with pytest.raises(DataDirectoryError, match=f"identity has format {FORMAT_VERSION + 1}, .* run the newer"):
         opened(disk_of(files | {"identity": bytes(newer)}))
 
     old = {"identity": msgpack.packb([1, "test", "n1:7000"]), "journal": b"QJRNL\0\0\1", "vote": b"1234"}
     disk = disk_of(old)
-    with pytest.raises(DataDirectoryError, match="has format 1, this program reads format 2: stop all nodes"):
+    with pytest.raises(DataDirectoryError, match="has format 1, but this version reads format 2: stop all nodes"):
         opened(disk)
     assert files_of(disk) == old
 
@@ -164,7 +164,7 @@ def test_a_full_disk_at_start_gives_up_the_reserve_and_starts() -> None:
 def test_a_first_start_on_a_full_disk_says_so() -> None:
     disk = new_disk()
     disk.limit_bytes = 10
-    with pytest.raises(DiskFull, match="make room"):
+    with pytest.raises(DiskFull, match="free some disk space"):
         opened(disk)
     disk.limit_bytes = None
     assert entries_of(opened(disk).journal) == []

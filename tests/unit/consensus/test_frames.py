@@ -103,16 +103,16 @@ def test_any_body_with_a_right_checksum_is_a_message_or_a_frame_error(body: byte
         (msgpack.packb({"kind": "ping"}), "map with a type"),
         (msgpack.packb({"type": 7}), "map with a type"),
         (msgpack.packb({"type": "x", 5: 1}), "int is not allowed"),
-        (msgpack.packb({"type": "x"}) + b"\x00", "no msgpack"),
-        (b"\xc1", "no msgpack"),
-        (b"", "no msgpack"),
-        (b"\x81\xa4type\xa1\xff", "no msgpack"),
-        (b"\x91" * 4000, "no msgpack"),
-        (b"\xdf\xff\xff\xff\xff", "no msgpack"),
-        (msgpack.packb({"type": "x", "at": msgpack.Timestamp(1)}), "no msgpack"),
+        (msgpack.packb({"type": "x"}) + b"\x00", "not valid msgpack"),
+        (b"\xc1", "not valid msgpack"),
+        (b"", "not valid msgpack"),
+        (b"\x81\xa4type\xa1\xff", "not valid msgpack"),
+        (b"\x91" * 4000, "not valid msgpack"),
+        (b"\xdf\xff\xff\xff\xff", "not valid msgpack"),
+        (msgpack.packb({"type": "x", "at": msgpack.Timestamp(1)}), "not valid msgpack"),
         (msgpack.packb({"type": "x", "at": msgpack.ExtType(4, b"")}), "extension type 4"),
-        (msgpack.packb({"type": "x", "at": msgpack.ExtType(4, b"abc")}), "no msgpack"),
-        (b"\x80\x04\x95cposix\nsystem\n", "no msgpack"),
+        (msgpack.packb({"type": "x", "at": msgpack.ExtType(4, b"abc")}), "not valid msgpack"),
+        (b"\x80\x04\x95cposix\nsystem\n", "not valid msgpack"),
     ],
 )
 def test_a_body_that_is_no_plain_map_is_refused_in_words(body: bytes, said: str) -> None:
@@ -150,7 +150,7 @@ def test_a_message_above_the_limit_is_not_sent() -> None:
 @pytest.mark.parametrize("foreign", [object(), 2**64, {1, 2}, msgpack.FormatError()])
 def test_what_is_no_plain_data_is_not_sent_and_leaves_the_writer_as_it_was(foreign: object) -> None:
     writer = FrameWriter()
-    with pytest.raises(FrameError, match="no plain data"):
+    with pytest.raises(FrameError, match="not plain data"):
         writer.encode({"type": "x", "before": b"half", "data": foreign})
     assert read(writer.encode({"type": "y"})) == [{"type": "y"}]
 

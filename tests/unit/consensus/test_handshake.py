@@ -47,7 +47,7 @@ def test_a_node_of_the_same_cluster_is_welcome() -> None:
         (replace(HELLO, own=replace(PEER, node="a:1")), None, Reason.OWN_ID, "own --listen"),
         (replace(HELLO, to="z:1"), None, Reason.ANOTHER_NODE, "not z:1"),
         (replace(HELLO, own=replace(PEER, protocol_min=7, protocol_max=9)), None, Reason.PROTOCOL, "7 to 9"),
-        (replace(HELLO, own=replace(PEER, format=OWN.format + 2)), None, Reason.FORMAT, "neighbouring"),
+        (replace(HELLO, own=replace(PEER, format=OWN.format + 2)), None, Reason.FORMAT, "adjacent versions"),
         (HELLO, set(), Reason.CERTIFICATE, "names no node"),
         (HELLO, {"quorate:z:1"}, Reason.CERTIFICATE, "names z:1"),
         (HELLO, {"b:1"}, Reason.CERTIFICATE, "quorate certs node b:1"),
@@ -101,9 +101,9 @@ def test_a_word_with_a_foreign_field_is_a_frame_error(word: HandshakeMessage, da
 
 
 def test_a_word_that_is_none_and_letters_for_the_terminal_are_refused() -> None:
-    with pytest.raises(FrameError, match="before the greeting was over"):
+    with pytest.raises(FrameError, match="before the handshake was complete"):
         decode_handshake({"type": "append_entries"})
-    with pytest.raises(FrameError, match="cannot be printed"):
+    with pytest.raises(FrameError, match="unprintable characters"):
         decode_handshake(encode_handshake(replace(HELLO, to="\x1b[2J")))
     said = decode_handshake({"type": "refusal", "reason": "of the future", "sentence": "no\x1b[2J"})
     assert said == Refusal(reason=Reason.RUBBISH, sentence="no?[2J")

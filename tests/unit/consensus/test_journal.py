@@ -105,7 +105,7 @@ def test_an_entry_out_of_order_or_too_large_changes_nothing() -> None:
     journal = opened(new_disk()).journal
     append(journal, 1, 2)
 
-    with pytest.raises(ValueError, match="entry 5 cannot stand where entry 3 is due"):
+    with pytest.raises(ValueError, match="cannot append entry 5: the next entry must be 3"):
         journal.add(*entry(5))
     with pytest.raises(ValueError, match="too large"):
         journal.add(bytes((1 << 24) + 1), 3, 1)

@@ -111,7 +111,7 @@ def test_an_unsynced_batch_damaged_at_any_byte_is_cut_reported_and_synced() -> N
         assert found == list(range(1, len(found) + 1))
         assert len(found) >= 3
         if found != [1, 2, 3, 4, 5, 6, 7]:
-            assert f"{name}: the last" in storage.journal.repairs[0]
+            assert f"{name}: truncated a torn write of" in storage.journal.repairs[0]
         append(storage.journal, len(found) + 1, len(found) + 1, term=9)
         torn.crash(power=True)
         assert indexes(opened(torn).journal) == [*found, len(found) + 1]

@@ -107,7 +107,7 @@ def test_ids_are_kept_for_a_bounded_number_of_calls() -> None:
     for number in range(UNKNOWN_CALLS_MAX + 1):
         sent.reserve_future(1)
         sent.end(number, error=OutcomeUnknown("no answer", f"1-{number}-0"))
-    with pytest.raises(OutcomeUnknown, match="not known any more"):
+    with pytest.raises(OutcomeUnknown, match="not known in this process"):
         sent.repeat("1-0-0")
     sent.repeat_future("1-1-0")
     assert sent.calls[-1][1] == "1-1-0"

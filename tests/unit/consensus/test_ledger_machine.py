@@ -198,7 +198,7 @@ def test_bytes_that_are_no_entry_change_nothing_but_the_hash(data: bytes) -> Non
 
 def test_an_entry_of_a_newer_version_stops_the_node() -> None:
     machine, _ = opened()
-    with pytest.raises(NewerEntry, match="update this node"):
+    with pytest.raises(NewerEntry, match="upgrade this node"):
         machine.apply(msgpack.packb([VERSION + 1, "whatever"]), 1)
 
 
@@ -258,7 +258,7 @@ def test_a_snapshot_without_a_section_or_of_another_format_is_refused() -> None:
     machine, _ = opened()
     sections = list(machine.freeze())
     for at in range(len(sections)):
-        with pytest.raises(ValueError, match="not whole"):
+        with pytest.raises(ValueError, match="is incomplete"):
             LedgerMachine().load(sections[:at] + sections[at + 1 :])
     head = msgpack.packb([99, b"", {}])
     with pytest.raises(ValueError, match="format 99"):
@@ -311,7 +311,7 @@ def test_a_snapshot_from_before_a_table_existed_leaves_it_empty_and_one_of_a_new
     assert brought.values == {}
     newer = Counters()
     newer.version = 4
-    with pytest.raises(ValueError, match=r"version 4 of table 'counters', this node knows 3"):
+    with pytest.raises(ValueError, match=r"version 4 of table 'counters', but this node supports only 3"):
         LedgerMachine([brought]).load(LedgerMachine([newer]).freeze())
 
 

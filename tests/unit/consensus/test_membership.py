@@ -38,17 +38,17 @@ def test_a_node_that_has_caught_up_is_added_and_a_member_removed() -> None:
 @pytest.mark.parametrize(
     ("asked", "situation", "reason"),
     [
-        (change(), {"change_in_log": True}, "not applied yet"),
-        (change(), {"own_term_applied": False}, "not applied yet"),
-        (change(), {"known": True}, "made before"),
-        (change(), {"proposer_lags": True}, "had not applied the last change"),
-        (change(), {"group": ("a", "b")}, "the group is a, b now"),
+        (change(), {"change_in_log": True}, "not been applied yet"),
+        (change(), {"own_term_applied": False}, "not been applied yet"),
+        (change(), {"known": True}, "already been made"),
+        (change(), {"proposer_lags": True}, "had not applied the previous change"),
+        (change(), {"group": ("a", "b")}, "the members are now a, b"),
         (change(), {"missing_entries": {}}, "not connected"),
         (change(), {"missing_entries": {"d": 5_000}}, "caught up"),
         (change(after=(*GROUP, "d", "e")), {"missing_entries": {"d": 0, "e": 0}}, "one node at a time"),
         (change(after=("a", "b", "d")), {}, "one node at a time"),
         (change(after=GROUP), {}, "one node at a time"),
-        (change(after=("b", "c")), {}, "hands its leadership over"),
+        (change(after=("b", "c")), {}, "must transfer leadership"),
         (change(before=("a",), after=()), {"group": ("a",)}, "one node at a time"),
     ],
 )

@@ -101,7 +101,7 @@ def test_an_unfinished_one_leaves_nothing_neither_after_abort_nor_after_a_crash(
     writer.abort()
     writer.write_section("t", b"more")  # handed over before the abort was known
     assert files_of(disk) == files
-    with pytest.raises(ValueError, match="given up"):
+    with pytest.raises(ValueError, match="aborted"):
         writer.finish()
 
     store.writer(head).write_section("t", b"x")
@@ -162,7 +162,7 @@ def test_a_full_disk_gives_the_new_one_up_and_keeps_the_old_ones() -> None:
         save_snapshot(store, 10)
         files = files_of(disk)
         disk.limit_bytes = disk.used_bytes() + room
-        with pytest.raises(DiskFull, match="a snapshot does not fit"):
+        with pytest.raises(DiskFull, match="a snapshot cannot be written"):
             save_snapshot(store, 20, tables=4)
         assert files_of(disk) == files
 
@@ -207,7 +207,7 @@ def test_with_no_whole_one_left_the_start_is_refused_with_instructions() -> None
     for name in snapshots(disk):
         disk.turn_a_bit(name, 100, 0)
 
-    with pytest.raises(DataDirectoryError, match="There is no other: move the data directory away"):
+    with pytest.raises(DataDirectoryError, match="There is no other snapshot: move the data directory away"):
         store_on(disk).newest()
 
 
@@ -340,14 +340,14 @@ def test_a_received_snapshot_with_any_byte_wrong_is_thrown_away_and_can_be_begun
         receiver = store.receiver(*wanted)
         assert receiver.offset == 0
         receiver.write(0, flipped(whole, place))
-        with pytest.raises(ValueError, match="thrown away"):
+        with pytest.raises(ValueError, match="discarded"):
             receiver.finish()
     assert index_of_newest(store) == 10
     assert len(snapshots(disk)) == 1
 
     short = store.receiver(*wanted)
     short.write(0, whole[:-1])
-    with pytest.raises(ValueError, match="not what was announced"):
+    with pytest.raises(ValueError, match="does not match the announced"):
         short.finish()
     assert transferred(source, store).finish().head.last[1] == 50
 
@@ -372,7 +372,7 @@ def test_a_snapshot_announced_with_another_end_or_of_another_cluster_is_thrown_a
 
 def test_more_bytes_than_announced_are_refused() -> None:
     receiver = store_on(new_disk()).receiver(50, 1, 10, bytes(32))
-    with pytest.raises(ValueError, match="10 bytes was announced, more came"):
+    with pytest.raises(ValueError, match="more than the announced 10 bytes"):
         receiver.write(0, bytes(11))
 
 
