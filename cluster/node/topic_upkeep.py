@@ -43,5 +43,5 @@ def _adjust(settings: NodeSettings, count_nodes: Callable[[], int]) -> None:
     if settings.history_mb:
         keep_bytes(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
     if copies == 1 and settings.acks == "all":
-        _log.warning("acks_all_of_one_copy: a broker that is lost takes tasks with it; see docs/operate/nodes.md")
+        _log.warning("acks_all_of_one_copy: a broker that is lost takes tasks with it; see docs/operate/topics.md")
     add_partitions(kafka, task_topics(prefix), nodes=count_nodes())
