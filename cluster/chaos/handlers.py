@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
@@ -17,7 +18,8 @@ from quorate.cluster.chaos.history import Transfer, Work
 from quorate.cluster.chaos.workload import BANK
 from quorate.executor import Context, Retry, checks, handler
 
-PATIENT = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
+OFTEN = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
+PATIENT = replace(OFTEN, on={"TaskDied": OFTEN})  # a chaos run kills nodes and workers, and no task is to blame
 AT_REST_S = 0.1  # a process that has ended writes nothing more
 
 

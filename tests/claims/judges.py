@@ -20,6 +20,7 @@ class Witness:
         self.guarantees = guarantees
         self.effects: Counter[int] = Counter()
         self.starts: Counter[int] = Counter()
+        self.kills: Counter[int] = Counter()
         self.live: defaultdict[int, set[object]] = defaultdict(set)  # claimed runs
         self.attempts: set[tuple[int, int]] = set()
         self.checks: Counter[str] = Counter()
@@ -50,6 +51,17 @@ class Witness:
         self.checks["effects"] += 1
         if self.guarantees[key] is Guarantee.EXACTLY_ONCE and self.effects[key] > 1:
             raise Broken(f"exactly-once key {key} had a second effect")
+
+    def killed_its_node(self, key: int) -> None:
+        self.kills[key] += 1
+        self.checks[f"node killed {self.kills[key]} times by one task"] += 1
+        if self.kills[key] > 3:
+            raise Broken(f"key {key} killed its node a fourth time")
+
+    def judge_innocent(self, key: int, outcome: Outcome | None) -> None:
+        """Judge a task whose own runs all succeed, and whose node only other tasks kill."""
+        if outcome is Outcome.DEAD:
+            raise Broken(f"key {key} was dead-lettered because another task killed its node")
 
     def judge_end(self, key: int, outcome: Outcome | None) -> None:
         self.checks["keys at the end"] += 1

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from quorate.cluster.engine.life.claimed_task import Record
+
 if TYPE_CHECKING:
     from tests.claims.node import Life
 
@@ -20,7 +22,13 @@ class Stored:
     key: int
     after: int = 0
     uncounted: int = 0
+    deaths: int = 0
     is_marked: bool = False
+
+
+def uncounted_of(record: Record) -> int:
+    """Return `Stored.uncounted`, which travels in the record's bytes as it does on a real node."""
+    return int(record.value)
 
 
 @dataclass(slots=True, kw_only=True)

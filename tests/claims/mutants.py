@@ -9,7 +9,8 @@ from typing import Any
 from quorate.cluster.engine.cancels.cancel_answer import Known, Whose
 from quorate.cluster.engine.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.engine.life.batches import Batches
-from quorate.cluster.engine.life.claimed_task import ClaimedTask
+from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
+from quorate.cluster.engine.life.run_rules import RunRules
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_life import TaskLife
@@ -47,12 +48,12 @@ def _fail_first() -> Iterator[None]:
     """`fail`, then the retry record, then the offset."""
     retries: dict[tuple[int, int], Callable[[], None]] = {}
 
-    def retry(self: Steps, task: ClaimedTask, after_s: float, error: str, *, rule: str | None) -> None:
+    def retry(self: Steps, task: ClaimedTask, after_s: float, error: str, **options: Any) -> None:
         if task.attempt:
-            retries[id(self), task.key] = lambda: _retry(self, task, after_s, error, rule=rule)
+            retries[id(self), task.key] = lambda: _retry(self, task, after_s, error, **options)
             self.fail(task)
         else:
-            _retry(self, task, after_s, error, rule=rule)
+            _retry(self, task, after_s, error, **options)
 
     def failed(self: TaskLife, task: ClaimedTask, is_own: bool) -> None:
         retries.pop((id(self._steps), task.key))()
@@ -136,16 +137,20 @@ def _run_on_without_a_word(self: Runners) -> None:
     """Runners live as long as they like."""
 
 
-def _same_attempt_again(self: Steps, task: ClaimedTask, after_s: float, error: str, *, rule: str | None) -> None:
-    if rule is not None:
-        _retry(self, task, after_s, error, rule=rule)
+def _same_attempt_again(
+    self: Steps, task: ClaimedTask, after_s: float, error: str, *, rule: str | None, **options: Any
+) -> None:
+    if rule is not None or options.get("deaths"):
+        _retry(self, task, after_s, error, rule=rule, **options)
     else:
         self.run(task)
 
 
-def _release_what_ran(self: Steps, task: ClaimedTask, after_s: float, error: str, *, rule: str | None) -> None:
-    if rule is not None:
-        _retry(self, task, after_s, error, rule=rule)
+def _release_what_ran(
+    self: Steps, task: ClaimedTask, after_s: float, error: str, *, rule: str | None, **options: Any
+) -> None:
+    if rule is not None or options.get("deaths"):
+        _retry(self, task, after_s, error, rule=rule, **options)
     else:
         self.release(task)
 
@@ -186,6 +191,15 @@ def _begin_with_former_owners(self: World) -> None:
     _begin_world(self)
 
 
+def _deaths_are_not_counted(self: RunRules, task: ClaimedTask) -> None:
+    self._steps.run(task)
+
+
+def _claim_suspects_together(self: Steps, task: ClaimedTask) -> None:
+    task.state = State.CLAIMING
+    self.out.claims.append((task.key, task.record.after))
+
+
 MUTANTS: dict[str, Mutant] = {
     "fail-before-the-retry": _fail_first,
     "recovery-from-an-open-session": _mutant(ledger_claims, "judge", _recover_from_open),
@@ -212,4 +226,9 @@ OF_CANCELLATIONS: dict[str, Mutant] = {
     "marked-though-it-had-begun": _mutant(cancelling, "may_be_marked", _mark_whatever_has_no_claim),
     "unwanted-begins": _mutant(Steps, "run", _begin_unwanted),
     "interrupted-and-not-named": _mutant(CancelledTasks, "ended", _forget_that_it_had_begun),
+}
+OF_POISON: dict[str, Mutant] = {
+    "deaths-are-not-counted": _mutant(RunRules, "_run_unless_poison", _deaths_are_not_counted),
+    "suspects-run-together": _mutant(Steps, "claim", _claim_suspects_together),
+    "others-run-beside-a-suspect": _mutant(TaskLife, "is_isolating", False),
 }

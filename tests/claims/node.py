@@ -42,7 +42,7 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, operations
 from quorate.consensus.operations import Operation
 from tests.claims.cancelling import Withdrawing
-from tests.claims.kafka import Stored
+from tests.claims.kafka import Stored, uncounted_of
 from tests.claims.ledger import NoLife, SessionClosed
 from tests.claims.reader import Reader
 from tests.claims.runners import Runners
@@ -137,7 +137,13 @@ class Life:
             case StoreCopy(key=key):
                 record = self.core.record(key)
                 assert record is not None
-                copy = Stored(key=key, after=record.after, uncounted=record.uncounted, is_marked=True)
+                copy = Stored(
+                    key=key,
+                    after=record.after,
+                    uncounted=uncounted_of(record),
+                    deaths=record.deaths * record.is_suspect,
+                    is_marked=True,
+                )
                 self.store(key, lambda: self.world.put_later(copy, self.world.chance.uniform(5, 60)))
             case Complete(place=place, offsets=offsets):
                 self.reader.complete(place, list(offsets))
@@ -154,7 +160,10 @@ class Life:
         record = self.core.record(instruction.key)
         assert record is not None
         retry = Stored(
-            key=instruction.key, after=instruction.attempt, uncounted=record.uncounted + (not instruction.is_counted)
+            key=instruction.key,
+            after=instruction.attempt,
+            uncounted=uncounted_of(record) + (not instruction.is_counted),
+            deaths=instruction.deaths,
         )
         return lambda: self.world.put_later(retry, instruction.after_s)
 

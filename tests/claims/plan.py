@@ -38,7 +38,7 @@ class Plan:
     """`blind`: keys whose check never can tell. `unsure`: how often any other cannot. `window`: records claimed
     after a takeover. `slow_s`: how long a word may lie before it is heard; `queue_s`: a run before it begins; `long_s`: how long it may
     last. `sudden`: how often a blow falls just before a step; `at_step`: this one and no other falls, before that step. `cancels`: when,
-    which key, and whether by force."""
+    which key, and whether by force. `poison`: keys whose runs kill their node."""
 
     seed: int
     terms: Mapping[int, Terms]
@@ -57,6 +57,7 @@ class Plan:
     submits_s: float = 0.6 * FAULTS_S
     at_step: tuple[int, Blow] | None = None
     cancels: tuple[tuple[float, int, bool], ...] = ()
+    poison: frozenset[int] = frozenset()
 
 
 def draw_plan(seed: int) -> Plan:
@@ -122,13 +123,23 @@ def cancelling_plan(seed: int) -> Plan:
     )
 
 
-def draw_terms(chance: random.Random, guarantee: Guarantee) -> Terms:
-    return Terms(
-        guarantee=guarantee,
-        is_always_checked=chance.random() < 0.2,
-        settle_s=chance.choice((0.0, 0.0, 2.0)),
-        attempts_max=6,
+def poison_plan(seed: int) -> Plan:
+    """One or two tasks kill their node each time they run. Nothing else goes wrong."""
+    chance = random.Random(f"poison {seed}")
+    keys = range(1, 9)
+    return replace(
+        single_blow(seed, Guarantee.AT_LEAST_ONCE, 0, Blow.KILL),  # no step has the number 0
+        terms={key: draw_terms(chance, chance.choice((Guarantee.AT_LEAST_ONCE, *GUARANTEES))) for key in keys},
+        poison=frozenset(chance.sample(keys, chance.choice((1, 2)))),
+        window=500,
+        partitions=chance.choice((1, 2)),
+        fates=(1, 0, 0, 0),
+        submits_s=chance.choice((0.0, 2.0, 40.0)),
     )
+
+
+def draw_terms(chance: random.Random, guarantee: Guarantee) -> Terms:
+    return Terms(guarantee=guarantee, is_always_checked=chance.random() < 0.2, settle_s=chance.choice((0.0, 0.0, 2.0)))
 
 
 def single_blow(seed: int, guarantee: Guarantee, step: int, blow: Blow) -> Plan:

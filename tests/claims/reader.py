@@ -50,22 +50,24 @@ class Reader:
             return
         self.world.act(lambda: self.fetch(place), self.world.now + self.world.chance.uniform(0.1, 1.0), life=self.life)
         log = self.world.kafka.partitions[place.partition].records
-        batch = log[assignment.position : assignment.position + self.world.chance.randint(1, 4)]
-        if batch:
-            offsets = list(range(assignment.position, assignment.position + len(batch)))
-            assignment.position = offsets[-1] + 1
-            assignment.window.deliver(offsets)
-            for stored, offset in zip(batch, offsets, strict=True):
-                self.read(assignment, stored, offset)
+        for stored in log[assignment.position : assignment.position + self.world.chance.randint(1, 4)]:
+            if self.life.core.is_isolating:
+                return
+            offset = assignment.position
+            assignment.position += 1
+            assignment.window.deliver([offset])
+            self.read(assignment, stored, offset)
 
     def read(self, assignment: Assignment, stored: Stored, offset: int) -> None:
         world, key = self.world, stored.key
         terms = world.terms[key]
         task = Task(key, key, 0, "h", b"", "", 2)
-        record = Record(task, stored.after, assignment.place, offset, terms, b"", stored.uncounted)
         is_claimed = needs_claim(
             terms, after=stored.after, is_taken_over=offset < assignment.claim_below, is_marked=stored.is_marked
         )
+        is_first_run = not needs_claim(terms, after=stored.after, is_taken_over=False, is_marked=stored.is_marked)
+        deaths = 1 if is_claimed and is_first_run else stored.deaths
+        record = Record(task, stored.after, assignment.place, offset, terms, b"%d" % stored.uncounted, deaths)
         executed = {key} if key in world.ledger.machine.executed and world.chance.random() < 0.7 else set()
         if is_claimed or key in self.life.core or executed or key in world.ledger.machine.executed:
             self.life.hear(Arrived(records=[record], executed=executed))

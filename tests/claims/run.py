@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from quorate.executor import Guarantee
 from tests.claims.judges import Broken
-from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS
+from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS, OF_POISON
 from tests.claims.plan import Blow, Plan, cancelling_plan, draw_plan, harsh_plan, single_blow
 from tests.claims.world import World
 
@@ -34,7 +34,7 @@ class Result:
 def play(plan: Plan, *, mutant: str | None = None, trace: Callable[[str], None] | None = None) -> Result:
     began_s = time.process_time()
     why: str | None = None
-    with (MUTANTS | OF_CANCELLATIONS)[mutant]() if mutant else nullcontext():
+    with (MUTANTS | OF_CANCELLATIONS | OF_POISON)[mutant]() if mutant else nullcontext():
         world = World(plan, trace=trace, is_mutant=mutant is not None)
         try:
             world.run()

@@ -9,9 +9,12 @@ from quorate.cluster.engine.life.claimed_task import Ended
 from quorate.cluster.engine.life.events import CheckAnswered, Endings, Event, Succeeded
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.executor import Task
+from tests.claims.kafka import uncounted_of
 
 if TYPE_CHECKING:
     from tests.claims.node import Life
+
+ATTEMPTS_MAX = 6  # the retry policy of all handlers
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -49,12 +52,20 @@ class Runners:
         self.world.witness.started(key, run, attempt, is_claimed=run.session > 0)
         self.world.cancelling.started(key, self.life, is_claimed=run.session > 0)
         lasts_s = chance.choice((0.01, self.world.plan.long_s)) * chance.random()
+        if key in self.world.plan.poison:
+            self.world.act(lambda: self.kill_node(run), now + lasts_s)
+            return
         fate = chance.choices(("done", "failed", "died", "lost"), self.world.plan.fates)[0]
         if self.world.is_calm:
             fate = "done"
         if fate in ("done", "lost") or chance.random() < 0.5:
             self.world.act(lambda: self.effect(run), now + lasts_s * chance.random())
         self.world.act(lambda: self.end_as(run, fate), now + lasts_s)
+
+    def kill_node(self, run: SimRun) -> None:
+        if not run.is_over:
+            self.world.witness.killed_its_node(run.task.key)
+            self.world.faults.kill(self.life)
 
     def may_begin(self, run: SimRun) -> bool:
         return run.session == self.life.session and self.world.now < self.life.lease_until
@@ -100,7 +111,7 @@ class Runners:
         self.over(run)
         record = self.life.core.record(run.task.key)
         retry: float | None = None
-        if record is not None and (run.task.attempt or 1) - record.uncounted < record.terms.attempts_max:
+        if record is not None and (run.task.attempt or 1) - uncounted_of(record) < ATTEMPTS_MAX:
             retry = self.world.chance.uniform(0, 5)
         ended = Ended(key=run.task.key, ending=ending, error=ending.value, retry_after_s=retry)
         self.tell(run, Endings(endings=[ended]))

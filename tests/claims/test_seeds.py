@@ -13,14 +13,15 @@ import pytest
 from quorate.cluster.values.task import CancelState
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Guarantee
-from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS
-from tests.claims.plan import Blow
-from tests.claims.run import RAISED, every_step, play_seed
+from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS, OF_POISON
+from tests.claims.plan import Blow, poison_plan
+from tests.claims.run import RAISED, every_step, play, play_seed
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
 
 FIXED_SEEDS = range(250)
 CANCELLING_SEEDS = range(200)
+POISON_SEEDS = range(150)
 FRESH_SEEDS = 100
 STEP_SEEDS = range(6)
 MUTANT_SEEDS = range(2000)  # most mutants need fewer than 50, the rarest some 700
@@ -59,6 +60,20 @@ def test_what_is_told_of_a_cancellation_is_true_and_stays_so() -> None:
     rare = {CancelState.UNKNOWN, CancelState.IN_DOUBT}  # no key is in doubt before ten minutes are over
     told = {f"told: {state.value}" for state in CancelState if state not in rare}
     assert met.keys() >= told, f"never met: {told - met.keys()}"
+
+
+def test_a_task_that_kills_its_node_does_so_three_times_at_most_and_takes_no_other_task_with_it() -> None:
+    results = [play(poison_plan(seed)) for seed in POISON_SEEDS]
+    assert [(result.seed, result.why) for result in results if not result.clean] == []
+    assert any(result.checks["node killed 3 times by one task"] for result in results)
+
+
+@pytest.mark.parametrize("mutant", sorted(OF_POISON))
+def test_a_checker_finds_a_rule_of_isolation_that_is_switched_off(mutant: str) -> None:
+    found = (play(poison_plan(seed), mutant=mutant).why for seed in MUTANT_SEEDS)
+    first = next((why for why in found if why is not None), None)
+    assert first is not None
+    assert not first.startswith(RAISED), first
 
 
 @pytest.mark.parametrize("blow", Blow)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 from hypothesis import given
@@ -19,6 +20,7 @@ from quorate.cluster.engine.life.events import (
     Endings,
     Executed,
     FailAnswered,
+    FastPathBusy,
     Kept,
     Lease,
     ReleaseAnswered,
@@ -47,6 +49,7 @@ from quorate.cluster.engine.life.instructions import (
     StoreResults,
     StoreRetry,
 )
+from quorate.cluster.engine.life.isolation import EXCLUSIVE_S
 from quorate.cluster.engine.life.task_life import Stray, TaskLife
 from quorate.cluster.engine.life.timers import HELD_OF_A_PARTITION_MAX
 from quorate.cluster.values.records import RecordPlace
@@ -58,7 +61,7 @@ pytestmark = pytest.mark.unit
 PLACE = RecordPlace("cpu-short", "normal", "t", 0, 1)
 LATER = RecordPlace("cpu-short", "normal", "t", 0, 2)
 ONCE = Terms(guarantee=Guarantee.EXACTLY_ONCE)
-LEAST = Terms(guarantee=Guarantee.AT_LEAST_ONCE, attempts_max=3)
+LEAST = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
 MOST = Terms(guarantee=Guarantee.AT_MOST_ONCE)
 SESSION = 5
 
@@ -317,7 +320,7 @@ def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> No
 @pytest.mark.parametrize("guarantee", Guarantee)
 @pytest.mark.parametrize("after", [0, 3])
 def test_what_an_operator_let_run_again_runs_without_a_check(guarantee: Guarantee, after: int) -> None:
-    terms = Terms(guarantee=guarantee, is_always_checked=True, settle_s=2.0, attempts_max=3)
+    terms = Terms(guarantee=guarantee, is_always_checked=True, settle_s=2.0)
     flow = Flow(record(terms=terms, after=after))
     assert flow.hear(claimed(ClaimKind.RESOLVED, 9)) == [run(9)]
 
@@ -334,12 +337,57 @@ def test_an_at_most_once_task_that_fails_is_dead_whatever_the_policy_says() -> N
     assert flow.hear(ended(Ending.DIED, 1.0)) == [StoreDead(key=1, attempt=1, reason="why", error="why")]
 
 
-def test_an_at_least_once_task_runs_again_after_a_takeover_until_it_is_poison() -> None:
-    assert Flow(record(terms=LEAST)).hear(claimed(ClaimKind.RECOVER, 3)) == [run(3)]
-    [dead] = Flow(record(terms=LEAST)).hear(claimed(ClaimKind.RECOVER, 4))
+def suspect(key: int = 1, *, terms: Terms = LEAST, deaths: int = 2) -> Record:
+    return record(key, terms=terms, after=3, offset=key)._replace(deaths=deaths)
+
+
+@pytest.mark.parametrize(("deaths", "attempt"), [(0, 3), (1, 2), (0, 50)])
+def test_a_task_runs_again_after_one_node_death_and_becomes_a_suspect_after_two(deaths: int, attempt: int) -> None:
+    assert Flow(record(terms=LEAST)).hear(claimed(ClaimKind.RECOVER, 2)) == [run(2)]
+    [retry] = Flow(record(terms=LEAST)._replace(deaths=deaths)).hear(claimed(ClaimKind.RECOVER, attempt))
+    assert isinstance(retry, StoreRetry)
+    assert (retry.deaths, retry.is_counted) == (2, False)
+
+
+def test_a_suspect_is_dead_when_its_node_died_in_isolation_unless_its_policy_allows_more() -> None:
+    [dead] = Flow(suspect()).hear(claimed(ClaimKind.RECOVER, 5))
     assert isinstance(dead, StoreDead)
-    counted_less = record(terms=LEAST)._replace(uncounted=1)
-    assert Flow(counted_less).hear(claimed(ClaimKind.RECOVER, 4)) == [run(4)]
+    [retry] = Flow(suspect(terms=replace(LEAST, deaths_max=4))).hear(claimed(ClaimKind.RECOVER, 5))
+    assert isinstance(retry, StoreRetry)
+    assert retry.deaths == 3
+
+
+def test_a_suspect_is_not_blamed_for_a_claim_of_an_earlier_record_or_for_a_session_that_the_node_outlived() -> None:
+    assert Flow(suspect()).hear(claimed(ClaimKind.RECOVER, 4)) == [run(4)]
+    flow = Flow(suspect())
+    flow.hear(claimed(ClaimKind.GO, 4), SessionOpened(session=SESSION + 1), ended(Ending.CANCELLED))
+    assert flow.hear(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == [run(5, session=SESSION + 1)]
+
+
+def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:
+    flow = Flow()
+    assert flow.hear(FastPathBusy(is_busy=True), Arrived(records=[suspect(1), suspect(2)])) == []
+    assert flow.hear(FastPathBusy(is_busy=False)) == [Claim(pairs=[(1, 3)])]
+    assert flow.hear(claimed(ClaimKind.GO, 4), Succeeded(keys=[1])) == execute(attempt=4)
+    assert flow.hear(NEW) == [Complete(place=PLACE, offsets=[1]), Claim(pairs=[(2, 3)])]
+    assert flow.core.is_isolating
+    flow.hear(claimed(ClaimKind.EXECUTED, key=2))
+    assert not flow.core.is_isolating
+
+
+def test_a_long_task_delays_suspects_and_fetching_only_for_a_bounded_time() -> None:
+    flow = Flow()
+    flow.hear(FastPathBusy(is_busy=True), Arrived(records=[suspect(1), suspect(2)]))
+    assert flow.tick() == [Claim(pairs=[(1, 3)])]
+    assert (flow.now, flow.core.is_isolating, flow.core.state(2)) == (100.0 + EXCLUSIVE_S, False, State.SUSPECTED)
+
+
+def test_a_waiting_suspect_can_be_cancelled_or_left_to_the_next_owner() -> None:
+    flow = Flow(suspect(1), suspect(2), suspect(3))
+    assert flow.hear(Unwanted(keys={2})) == [Claim(pairs=[(2, 3)])]
+    assert flow.hear(claimed(ClaimKind.GO, 4, key=2)) == [Execute(pairs=[(2, 4)], outcome="cancelled")]
+    assert flow.hear(Revoked(place=PLACE)) == []
+    assert 3 not in flow.core
 
 
 def test_a_held_key_is_asked_for_ever_more_seldom_and_parked_after_a_minute() -> None:
@@ -569,7 +617,7 @@ class Court:
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
         guarantee = self.chance.choice(tuple(Guarantee))
-        self.terms = Terms(guarantee=guarantee, attempts_max=5, settle_s=self.chance.choice((0.0, 1.0)))
+        self.terms = Terms(guarantee=guarantee, settle_s=self.chance.choice((0.0, 1.0)))
         self.core, self.now = TaskLife(), 0.0
         self.under_way: list[Instruction] = []
         self.last: object = None  # what was heard last of the key

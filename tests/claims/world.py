@@ -185,6 +185,8 @@ class World:
         machine = self.ledger.machine
         for key in self.terms:
             self.witness.judge_end(key, machine.executed.outcome(key))
+            if self.plan.poison and key not in self.plan.poison:
+                self.witness.judge_innocent(key, machine.executed.outcome(key))
             self.cancelling.judge_end(key, machine.executed.outcome(key))
         if len(machine.claims):
             raise Broken(f"claims are left: {list(machine.claims.all())}")

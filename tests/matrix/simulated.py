@@ -73,7 +73,7 @@ def play_many(cell: Cell, seeds: Iterable[int]) -> list[Played]:
 
 def plan_of(cell: Cell, seed: int) -> Plan:
     is_claimed = seed % 2 == 0 or cell.guarantee is not Guarantee.AT_LEAST_ONCE
-    terms = Terms(guarantee=cell.guarantee, attempts_max=6)
+    terms = Terms(guarantee=cell.guarantee)
     return Plan(
         seed=seed,
         terms={KEY: terms},

@@ -15,8 +15,10 @@ from typing import NamedTuple
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.values.records import RecordPlace
 from quorate.executor import Guarantee, Task
+from quorate.executor.retries import DEATHS
 
 HISTORY_MAX = 12  # words told to one task, for those who ask how it came to where it is
+SUSPECT_DEATHS = 2  # a task that was in flight during this many node deaths runs in isolation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,19 +26,19 @@ class Terms:
     """What is promised of a record: its handler's word, or what the submit said instead. One object serves all records that share it.
 
     `is_always_checked`: also before the first run (`check_when="always"`). `settle_s`: of a check that only observes, how long the effect
-    of an attempt that has ended may still be on its way. `attempts_max`: a run beyond it is not begun when it is unknown how the
-    attempt before ended; where it is known, the policy of retries has decided already.
+    of an attempt that has ended may still be on its way. `deaths_max`: the task is dead-lettered after this many deaths
+    of its node, the last of them in isolation.
     """
 
     guarantee: Guarantee
     is_always_checked: bool = False
     settle_s: float = 0.0
-    attempts_max: int = 10
+    deaths_max: int = DEATHS
 
 
 class Record(NamedTuple):
     """A record as it was read. `task`: what a run of it is made of, its attempt still open. `after`: the attempt whose failure produced it,
-    0 at first. `uncounted`: how many attempts before it count as no failure. `value`: its bytes, for copies of it.
+    0 at first. `deaths`: node deaths that it may have caused before this record was claimed. `value`: its bytes, for copies.
     `retry_of`: the dead key that an operator lets it do anew."""
 
     task: Task
@@ -45,8 +47,13 @@ class Record(NamedTuple):
     offset: int
     terms: Terms
     value: bytes = b""
-    uncounted: int = 0
+    deaths: int = 0
     retry_of: int = 0
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the task is suspected of killing its node (see `isolation.py`)."""
+        return self.deaths >= SUSPECT_DEATHS
 
 
 def needs_claim(terms: Terms, *, after: int, is_taken_over: bool, is_marked: bool = False) -> bool:
@@ -58,6 +65,7 @@ def needs_claim(terms: Terms, *, after: int, is_taken_over: bool, is_marked: boo
 class State(enum.Enum):
     """What a task waits for. In each there is exactly one thing under way, so that a word which fits no state is an old one."""
 
+    SUSPECTED = "waiting to run in isolation"  # without a claim
     CLAIMING = "claiming"
     HELD = "held"  # another session has it: when it is asked again
     SETTLING = "settling"  # before a check: when it is asked
@@ -96,6 +104,7 @@ class ClaimedTask:
     state: State = State.CLAIMING
     attempt: int = 0
     session: int = 0
+    claims: int = 0  # attempts that this process got for the record: none of them ended with its death
     outcome: str = ""  # of the mark that is under way, or follows the dead record that is being stored
     asked: int = 0  # how often, in the present wait
     asked_since: float = 0.0
@@ -116,6 +125,11 @@ class ClaimedTask:
     @property
     def key(self) -> int:
         return self.record.task.key
+
+    @property
+    def lost_attempts(self) -> int:
+        """Return how many claims of this record ended with the session of another process."""
+        return max(0, self.attempt - self.record.after - self.claims) if self.is_recovered else 0
 
     @property
     def may_have_run(self) -> bool:

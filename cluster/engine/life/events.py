@@ -141,6 +141,13 @@ class Unwanted:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FastPathBusy:
+    """Whether tasks are in flight on the fast path, each time that changes. A suspect waits until they have ended."""
+
+    is_busy: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
     """`next_due` has come."""
 
@@ -162,5 +169,6 @@ Event = (
     | Lease
     | Stopping
     | Unwanted
+    | FastPathBusy
     | Tick
 )

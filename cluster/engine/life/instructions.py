@@ -65,7 +65,8 @@ class StoreResults:
 class StoreRetry:
     """-> `Kept`, after **all** replicas acknowledged it; tried again until then. Duty: a copy of the record with `after` = `attempt`,
     due in `after_s`, the attempt added to its history, and counted under `rule`, or as `uncounted` unless `is_counted`. Only then the
-    ledger hears `fail`: the other way round a death in between loses the task."""
+    ledger hears `fail`: the other way round a death in between loses the task. `deaths`: the copy is read with this
+    `Record.deaths`, whatever the record had before."""
 
     key: int
     attempt: int
@@ -73,6 +74,7 @@ class StoreRetry:
     is_counted: bool
     error: str
     rule: str = ""
+    deaths: int = 0
     next_arguments: bytes | None = None  # replace the arguments in the copy
 
 

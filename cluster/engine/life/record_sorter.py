@@ -15,7 +15,7 @@ from typing import Any
 from quorate.cluster.engine.life.claimed_task import Record, Terms, needs_claim
 from quorate.cluster.engine.life.events import Arrived
 from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered, Drop, Event, Forward, Undecodable, Way
-from quorate.cluster.engine.life.retry_record import FAILURES, answered_of, to_be_claimed, uncounted_of
+from quorate.cluster.engine.life.retry_record import FAILURES, answered_of, deaths_of, to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory, QueuePartition
 from quorate.cluster.engine.tables.operator_rules import OperatorRules, Verdict
@@ -187,8 +187,12 @@ class RecordSorter:
                 expires, trace = expiry_of(options), trace_of(options)
                 answered = answered_of(options) if after else 0
                 task = _new(Task, (key, key, 0, handler, arguments, kind, level, 0, expires, stored_s, answered, trace))
-                uncounted, retry_of = (uncounted_of(options), _dead_key(options)) if options else (0, 0)
-                claimed.append(_new(Record, (task, after, place, offset, terms, value, uncounted, retry_of)))
+                deaths, retry_of = (deaths_of(options), _dead_key(options)) if options else (0, 0)
+                if offset < claim_below and not needs_claim(
+                    terms, after=after, is_taken_over=False, is_marked=is_marked
+                ):
+                    deaths = 1  # the former owner may have died of its first run, which left no claim
+                claimed.append(_new(Record, (task, after, place, offset, terms, value, deaths, retry_of)))
             else:
                 if key in unwanted:
                     ways[key] = Drop()

@@ -24,6 +24,7 @@ from quorate.executor.retries import FREE_RULES, OF_DEATHS
 HISTORY = "history"  # options of an envelope: [attempt, at_ms, node, error] each
 FAILURES = "failures"  # rule -> how many attempts failed under it
 UNCOUNTED = "uncounted"  # attempts whose end is unknown
+NODE_DEATHS = "node_deaths"  # of a task that is suspected of killing its node
 PROMISED = "promised"  # the guarantee under which they ran
 ATTEMPTS_KEPT_MAX = 20  # the first and the newest; FAILURES counts all
 ERROR_BYTES_MAX = 500  # in a history; a dead record has the last one in full
@@ -85,11 +86,15 @@ class Retrying:
         error: str,
         now_ms: int,
         next_arguments: bytes | None = None,
+        deaths: int = 0,
     ) -> Forward:
         """The record of the attempt after this one, for the tier on which it waits. `rule` None: it counts as no failure. All other
-        options stay, and its queue."""
+        options stay, and its queue. `deaths` replaces the count of node deaths: any other end of a run clears it."""
         attempts = self.attempts(envelope, attempt, error, now_ms)
         options: dict[str, Any] = {**envelope.options, HISTORY: [list(each) for each in attempts]}
+        options.pop(NODE_DEATHS, None)
+        if deaths:
+            options[NODE_DEATHS] = deaths
         if rule is None:
             options[UNCOUNTED] = uncounted_of(envelope.options) + 1
         else:
@@ -132,6 +137,11 @@ def answered_of(options: Mapping[str, Any]) -> int:
 
 def uncounted_of(options: Mapping[str, Any]) -> int:
     found = options.get(UNCOUNTED, 0)
+    return found if type(found) is int and found > 0 else 0
+
+
+def deaths_of(options: Mapping[str, Any]) -> int:
+    found = options.get(NODE_DEATHS, 0)
     return found if type(found) is int and found > 0 else 0
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from quorate.cluster.engine.life.claimed_task import ClaimedTask, Ended, State
+from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, Ended, State
 from quorate.cluster.engine.life.events import CheckAnswered
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.steps import Steps
@@ -19,6 +19,7 @@ from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
 LOST = "nobody could say how it ended"
+SUSPECTED = "its node died repeatedly while it was in flight, so it runs in isolation next"
 
 
 class RunRules:
@@ -102,12 +103,18 @@ class RunRules:
             )
 
     def _run_unless_poison(self, task: ClaimedTask) -> None:
-        """A task that ends its node each time leaves no failure behind: its attempts tell."""
-        runs = task.attempt - task.record.uncounted
-        if task.is_recovered and runs > task.record.terms.attempts_max:
-            self._steps.store_dead(task, f"attempt {task.attempt} is not begun: {LOST} of those before")
+        """Count the node deaths that the task was part of. Only a death in isolation is held against it."""
+        record, steps = task.record, self._steps
+        if not task.lost_attempts or task.is_unwanted:
+            steps.run(task)
+        elif record.is_suspect and record.deaths + 1 >= record.terms.deaths_max:
+            steps.store_dead(task, f"its node died {record.deaths + 1} times, at last while the task ran in isolation")
+        elif record.is_suspect:
+            steps.store_retry(task, 0.0, "its node died while it ran in isolation", rule=None, deaths=record.deaths + 1)
+        elif record.deaths + task.lost_attempts >= SUSPECT_DEATHS:
+            steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=SUSPECT_DEATHS)
         else:
-            self._steps.run(task)
+            steps.run(task)
 
     def _abandon(self, task: ClaimedTask, reason: str) -> None:
         """At-most-once: what may have run is never run again. It stands among the dead, for people."""

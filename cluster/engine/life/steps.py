@@ -25,6 +25,12 @@ class Steps:
     # -- with the ledger
 
     def claim(self, task: ClaimedTask) -> None:
+        """Ask the ledger for the key. A suspect first waits for its turn, unless it is cancelled and will not run."""
+        isolation = self._store.isolation
+        if task.record.is_suspect and isolation.current != task.key and not task.is_unwanted:
+            task.state = State.SUSPECTED
+            isolation.add(task.key, self._store.now)
+            return
         task.state = State.CLAIMING
         self.out.claims.append((task.key, task.record.after))
 
@@ -95,9 +101,16 @@ class Steps:
         self.out.results.append((task.key, result))
 
     def store_retry(
-        self, task: ClaimedTask, after_s: float, error: str, *, rule: str | None, next_arguments: bytes | None = None
+        self,
+        task: ClaimedTask,
+        after_s: float,
+        error: str,
+        *,
+        rule: str | None,
+        next_arguments: bytes | None = None,
+        deaths: int = 0,
     ) -> None:
-        """A run without a claim was the first. `rule` None: it is not counted."""
+        """A run without a claim was the first. `rule` None: it is not counted. `deaths`: see `StoreRetry`."""
         task.state = State.STORING_RETRY
         self.out.single.append(
             StoreRetry(
@@ -107,6 +120,7 @@ class Steps:
                 is_counted=rule is not None,
                 error=error,
                 rule=rule or "",
+                deaths=deaths,
                 next_arguments=next_arguments,
             )
         )
@@ -135,6 +149,7 @@ class Steps:
     def hold(self, task: ClaimedTask) -> None:
         """Another session has it: asked again later, or parked."""
         store, place = self._store, task.record.place
+        store.isolation.remove(task.key)
         if not task.asked:
             task.asked_since = store.now
         if store.now - task.asked_since >= HELD_FOR_S or store.held[place] >= HELD_OF_A_PARTITION_MAX:

@@ -41,6 +41,8 @@ class Surroundings:
         if task.state is State.HELD:
             self._store.unhold(task)
             self._steps.drop(task)
+        elif task.state is State.SUSPECTED:
+            self._steps.drop(task)
         elif task.state is State.SETTLING:
             self._steps.release(task)
 
@@ -77,3 +79,6 @@ class Surroundings:
         for key in [key for key in self._store.records if key in keys]:
             if (task := self._store.get(key)) is not None:
                 task.is_unwanted = True  # it stays so: the others forget it when the key is executed
+                if task.state is State.SUSPECTED:
+                    self._store.isolation.remove(key)
+                    self._steps.claim(task)

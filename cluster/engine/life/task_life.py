@@ -4,6 +4,7 @@
                      -> RECOVER -> check          exactly-once: an attempt before may have had its effect
                                 -> run            at-least-once
                                 -> store as dead  at-most-once: "abandoned"
+                                -> store a retry  after two node deaths: it runs in isolation; after the third it is dead
                      -> RESOLVED -> run           an operator has looked: none before had its effect
                      -> HELD ----> asked again, or parked -> complete
                      -> STALE, EXECUTED -> complete
@@ -46,6 +47,7 @@ from quorate.cluster.engine.life.events import (
     Event,
     Executed,
     FailAnswered,
+    FastPathBusy,
     Kept,
     Lease,
     ReleaseAnswered,
@@ -61,6 +63,7 @@ from quorate.cluster.engine.life.run_rules import RunRules
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_store import TaskStore
+from quorate.cluster.engine.life.timers import HELD_FIRST_S
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
 STRAYS_KEPT = 100
@@ -155,7 +158,13 @@ class TaskLife:
 
     def next_due(self) -> float | None:
         """When `Tick` is next of use."""
-        return self._store.timers.next_due()
+        due, until = self._store.timers.next_due(), self._store.isolation.exclusive_until
+        return until if due is None else due if until is None else min(due, until)
+
+    @property
+    def is_isolating(self) -> bool:
+        """Whether the node should fetch no records now, because suspects are to run alone. Any thread may ask."""
+        return self._store.isolation.exclusive_until is not None
 
     def check_invariants(self) -> None:
         self._store.check_invariants()
@@ -197,8 +206,12 @@ class TaskLife:
                 self._surroundings.stopping()
             case Unwanted():
                 self._surroundings.unwanted(event.keys)
+            case FastPathBusy():
+                self._store.is_fast_path_busy = event.is_busy
             case _:
                 assert_never(event)
+        if (suspect := self._store.isolation.admit(now, self._store.is_busy)) is not None:
+            self._steps.claim(self._store.tasks[suspect])
         return self._steps.out.instructions(self._store.session)
 
     def _tell(self, kind: type, words: Iterable[tuple[int, Any]]) -> None:
@@ -238,6 +251,7 @@ class TaskLife:
         match answer.kind:
             case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
                 task.attempt, task.session, task.asked = answer.attempt, answer.session, 0
+                task.claims += 1
                 task.is_recovered = answer.kind is ClaimKind.RECOVER
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
@@ -267,6 +281,7 @@ class TaskLife:
         """Held by this very session, though nothing of it runs here: the answer to a claim was lost for good, so it never began. No other
         session would ever end it."""
         task.attempt, task.session = answer.attempt, answer.session
+        task.claims += 1
         if task.record.after >= answer.attempt:  # this record is the retry of that attempt
             self._steps.fail(task)
         else:
@@ -348,6 +363,9 @@ class TaskLife:
         self._tell(Tick, ((key, None) for key in due if self.state(key) in (State.HELD, State.SETTLING)))
 
     def _hold_is_over(self, task: ClaimedTask, _: None) -> None:
+        if self.is_isolating and not task.record.is_suspect:
+            self._store.wait(task, State.HELD, self._store.now + HELD_FIRST_S)
+            return
         self._store.unhold(task)
         self._steps.claim(task)
 

@@ -11,11 +11,13 @@ from collections import Counter
 from collections.abc import Container
 
 from quorate.cluster.engine.life.claimed_task import ClaimedTask, Record, State
+from quorate.cluster.engine.life.isolation import Isolation
 from quorate.cluster.engine.life.timers import Timers
 from quorate.cluster.values.records import RecordPlace
 from quorate.consensus import Outcome
 
 UNDER_A_CLAIM = (State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
+BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a handler runs or is about to
 
 
 class TaskStore:
@@ -32,6 +34,8 @@ class TaskStore:
         self.is_stopping = False
         self.unwanted: Container[int] = frozenset()
         self.timers = Timers()
+        self.isolation = Isolation()
+        self.is_fast_path_busy = False
         self.held: Counter[RecordPlace] = Counter()
         self.held_bytes = 0  # of records
 
@@ -41,7 +45,7 @@ class TaskStore:
         if task is None and (state := self.undisturbed.get(key)) is not None:
             task = ClaimedTask(record=self.records[key], state=state)
             if state is not State.CLAIMING:
-                task.attempt, task.session, task.outcome = 1, self.session, Outcome.DONE
+                task.attempt, task.claims, task.session, task.outcome = 1, 1, self.session, Outcome.DONE
             self.tasks[key] = task  # first: other threads ask for its state
             del self.undisturbed[key]
         return task
@@ -61,6 +65,11 @@ class TaskStore:
     def remove(self, task: ClaimedTask) -> None:
         del self.tasks[task.key], self.records[task.key]
         self.held_bytes -= len(task.record.value)
+        self.isolation.remove(task.key)
+
+    def is_busy(self) -> bool:
+        """Return whether any task of this node is running or about to run."""
+        return self.is_fast_path_busy or bool(self.undisturbed) or any(t.state in BUSY for t in self.tasks.values())
 
     def leaves(self, task: ClaimedTask) -> bool:
         """Its partition was revoked or the node stops: it ends what it has begun, and begins nothing."""
@@ -95,3 +104,5 @@ class TaskStore:
                 assert task.attempt == 0
             assert task.session <= self.session
         assert +held == self.held
+        assert self.isolation.waiting.keys() == {key for key, t in self.tasks.items() if t.state is State.SUSPECTED}
+        assert self.isolation.current is None or self.isolation.current in self.tasks

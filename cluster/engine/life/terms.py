@@ -10,7 +10,8 @@ from collections.abc import Iterable, Mapping
 
 from quorate.cluster.engine.life.claimed_task import Terms
 from quorate.executor import CheckWhen, Guarantee, Handler, HandlerError
-from quorate.executor.retries import DEATHS
+from quorate.executor.errors import TaskDied
+from quorate.executor.retries import DEATHS, class_names
 
 PLAIN = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
 KNOWN_MAX = 10_000  # what submits ask for is kept for each handler
@@ -54,12 +55,12 @@ class HandlerTerms:
         if declared is None:
             return PLAIN if asked is None else Terms(guarantee=asked)
         check = declared.check
-        attempts = 1 if declared.retry is None else declared.retry.max_attempts
+        on_death = None if declared.retry is None else declared.retry.rule(class_names(TaskDied))[1]
         return Terms(
             guarantee=declared.promises(default=self._default, wanted=asked),
             is_always_checked=check is not None and check.when is CheckWhen.ALWAYS,
             settle_s=0.0 if check is None or check.is_fencing else check.settle_s,
-            attempts_max=max(DEATHS, attempts),  # that a node died is not the task's fault at once
+            deaths_max=max(DEATHS, 0 if on_death is None else on_death.max_attempts),  # fewer deaths prove nothing
         )
 
 

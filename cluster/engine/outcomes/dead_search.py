@@ -21,7 +21,7 @@ HISTORY = "history"  # option of an envelope: its attempts before the one that w
 DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes of keys
 SETTLED_BEFORE = "settled"  # where it does not matter how
-PAST_RUNS = (HISTORY, "failures", "uncounted", "claimed", "promised", "due_ms")
+PAST_RUNS = (HISTORY, "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
 PAST_OPTIONS = (*PAST_RUNS, ASKED, EXPIRES, RETRY_OF)  # of the task that died
 
 

@@ -329,6 +329,7 @@ class ClaimedTasks:
                     rule=instruction.rule if instruction.is_counted else None,
                     error=instruction.error,
                     now_ms=now_ms,
+                    deaths=instruction.deaths,
                     next_arguments=instruction.next_arguments,
                 )
                 topic, value = forward.topic, forward.value

@@ -122,6 +122,7 @@ class FlowThread:
         self._complete_fired: Callable[[RecordPlace, Sequence[int]], None]
         self._not_taken: list[Task] = []  # by the executor, when it was full
         self._running = True
+        self._is_fast_path_busy = False
         self._left: set[int] = set()  # not to be run any more: the next owner of their partitions reads them
         self._credits_lock = threading.Lock()
         self._credits = {lane: Credits(len(QUEUES)) for lane in LANES}
@@ -173,7 +174,7 @@ class FlowThread:
 
     def _take(self, lane: str, priority: str, wanted: int, held: int | None, *, taken_over: bool) -> int:
         held_bytes = self._tasks.flow.held_bytes + self._claimed.flow.held_bytes
-        if not self._running or self._not_taken or held_bytes > HELD_BYTES_MAX:
+        if not self._running or self._not_taken or held_bytes > HELD_BYTES_MAX or self._claimed.flow.is_isolating:
             return 0
         room = self._room(Lane(lane)) - self._claimed.claiming[lane]
         if taken_over:
@@ -254,6 +255,7 @@ class FlowThread:
         for what_of_claimed, places in self._store_of_claimed.stored(now):
             self._claimed.stored(what_of_claimed, places, now)
         self._tasks.turn(now)
+        self._report_fast_path(now)
         self._claimed.turn(now)
         self._offer(now)
         self._cancels.turn(now)
@@ -262,6 +264,11 @@ class FlowThread:
                 self._credits[lane].arrived(count)
         self._store.send_again(now)
         self._store_of_claimed.send_again(now)
+
+    def _report_fast_path(self, now: float) -> None:
+        if (is_busy := len(self._tasks.flow) > 0) != self._is_fast_path_busy:
+            self._is_fast_path_busy = is_busy
+            self._claimed.hear(claims.FastPathBusy(is_busy=is_busy), now)
 
     def _heed(self, item: Item, now: float) -> None:
         match item:
@@ -285,6 +292,7 @@ class FlowThread:
         self._delivered += len(records.offsets)
         for event in self._sorter.events(*records):
             if isinstance(event, claims.Arrived):
+                self._report_fast_path(now)
                 self._hand_over.arrived(event, now)
             else:
                 self._tasks.hear(event)

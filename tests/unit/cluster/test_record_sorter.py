@@ -240,11 +240,17 @@ def test_a_record_of_a_claimed_key_is_claimed_even_when_it_is_paused(world: Worl
 
 
 def test_retries_and_copies_of_held_records_are_claimed_with_what_their_options_say(world: World) -> None:
-    again = encode_envelope(Envelope(handler="h", arguments=b"", after=4, options={"uncounted": 2}))
+    again = encode_envelope(Envelope(handler="h", arguments=b"", after=4, options={"node_deaths": 2}))
     held = encode_envelope(Envelope(handler="h", arguments=b"", options={"claimed": True}))
     short, claimed = world.sort((1, task("h")), (2, again), (3, held))
     assert short == [1]
-    assert [(record.after, record.uncounted) for record in claimed] == [(4, 2), (0, 0)]
+    assert [(record.after, record.deaths) for record in claimed] == [(4, 2), (0, 0)]
+
+
+def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_death(world: World) -> None:
+    held = encode_envelope(Envelope(handler="h", arguments=b"", options={"claimed": True}))
+    _, claimed = world.sort((1, task("h")), (2, held), claim_below=2)
+    assert [record.deaths for record in claimed] == [1, 0]
 
 
 def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(world: World) -> None:
