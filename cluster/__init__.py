@@ -1,12 +1,13 @@
-"""What runs: applications talk to a cluster by `Client` or `AsyncClient`, an embedder starts a `Node` in his own process.
+"""The clients that submit tasks to a cluster, and the `Node` that runs them.
 
-    from quorate.cluster import Client
+```python
+from quorate.cluster import Client
 
-    with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
-        print(client.submit("add", 2, 3).result())
+with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
+    print(client.submit("add", 2, 3).result())
+```
 
-What needs a big library is loaded when it is first asked for: an application carries gRPC but neither Kafka nor Raft, and who wants
-an error class carries none of them.
+Names are imported lazily: a client loads gRPC but neither Kafka nor Raft, and the exceptions load none of them.
 """
 
 from importlib import import_module

@@ -1,16 +1,19 @@
-"""Distributed asynchronous tasks: the one door to all that applications, handlers and embedders use.
+"""Quorate is a Python task queue on Kafka, coordinated by its own Raft group.
 
-    from quorate import Client, handler
+```python
+from quorate import Client, handler
 
-    @handler
-    def add(a: int, b: int) -> int:
-        return a + b
+@handler
+def add(a: int, b: int) -> int:
+    return a + b
 
-    with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
-        print(client.submit("add", 2, 3).result())
+with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
+    print(client.submit("add", 2, 3).result())
+```
 
-Behind it are three packages: `quorate.consensus` agrees, `quorate.executor` runs, `quorate.cluster` joins both to Kafka and to people.
-Each name is loaded when it is first asked for: a module of handlers carries neither gRPC nor Kafka nor Raft.
+This module exports the main API of three packages: `quorate.consensus` is the Raft ledger, `quorate.executor` runs
+handlers, and `quorate.cluster` connects both to Kafka and to clients. Names are imported lazily, so a module of
+handlers loads neither gRPC nor Kafka nor Raft.
 """
 
 # As typing.TYPE_CHECKING, without the import: the old names pass here at each start of an interpreter

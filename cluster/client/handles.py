@@ -1,11 +1,4 @@
-"""What a submit gives back: a handle of one task, or a group of many to follow and to cancel as one thing.
-
-    group = client.submit_many("thumbnail", [(path,) for path in paths])
-    for one in group.results(timeout_s=3600):
-        print(one.key, one.value)
-
-Each has its twin for asyncio. Times are seconds.
-"""
+"""Task handles and task groups, which a submit returns. Each has a twin for asyncio."""
 
 from __future__ import annotations
 
@@ -64,15 +57,36 @@ class _Handle(Generic[AnyClient, Returned]):
 
 
 class TaskHandle(_Handle[Calls, Returned]):
-    """A submitted task, known by its globally unique `key`. What `result` returns has the type that the handler declares, if the submit was
-    given the function itself. `is_new` False: the value of `unique` had a task already, and this is it."""
+    """A submitted task, returned by `Client.submit`.
+
+    If the handler was submitted as a function, type checkers know the type of `result`.
+
+    Attributes:
+        key: The task's unique ID. Store it to look up the task later, for example with `Client.result`.
+        is_new: `False` if the submit was a duplicate: its `unique` value already had a task, and this handle refers to
+            that task.
+    """
 
     __slots__ = ()
 
     def status(self) -> TaskStatus:
+        """Return the task's current `TaskStatus`, without its result.
+
+        Raises:
+            Unavailable: No node responded.
+        """
         return self._client.status(self.key)
 
     def wait(self, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until the task has finished, whether it succeeded, failed permanently, expired or was cancelled.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            WaitTimeout: The task did not finish in time. It is not cancelled.
+            Unavailable: No node responded.
+        """
         self._client.wait([self.key], timeout_s)
 
     @overload
@@ -80,25 +94,57 @@ class TaskHandle(_Handle[Calls, Returned]):
     @overload
     def result(self, timeout_s: float = TIMEOUT_S) -> Returned: ...
     def result(self, timeout_s: float = TIMEOUT_S) -> Any:
-        """Raises `TaskDead`, `WasCancelled`, `ResultGone`, `WaitTimeout`."""
+        """Wait until the task has finished and return its result.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Returns:
+            The handler's return value.
+
+        Raises:
+            TaskDead: The task failed permanently or expired.
+            WasCancelled: The task was cancelled.
+            ResultGone: The task succeeded, but its result has expired or could not be serialized.
+            WaitTimeout: The task did not finish in time. It is not cancelled.
+            Unavailable: No node responded.
+        """
         return self._client.result(self.key, timeout_s)
 
     def cancel(self, *, kill: bool = False) -> Cancellation:
-        """No run of it begins any more. One that has begun is interrupted, and with `kill` ended by force after a second; if it does not
-        heed at once the answer is "running", and `wait` tells when it is over. Of an exactly-once task that had begun the check says how
-        it ended."""
+        """Cancel the task, so that no further attempt starts, and interrupt it if it is running.
+
+        If a running task does not stop immediately, the state is `CancelState.RUNNING`; call `wait` to find out when it
+        has ended. For an exactly-once task that had started, its check decides the final state.
+
+        Args:
+            kill: Kill the worker if the task has not stopped after one second.
+
+        Returns:
+            A `Cancellation`, which is truthy if the task is cancelled.
+
+        Raises:
+            Unavailable: No node or no quorum was available. It is safe to call again.
+        """
         return self._client.cancel([self.key], kill=kill)[0]
 
 
 class AsyncTaskHandle(_Handle[AsyncCalls, Returned]):
-    """The twin of `TaskHandle`."""
+    """A submitted task, returned by `AsyncClient.submit`. This is the asyncio version of `TaskHandle`.
+
+    Attributes:
+        key: The task's unique ID.
+        is_new: `False` if the submit was a duplicate, and this handle refers to the earlier task.
+    """
 
     __slots__ = ()
 
     async def status(self) -> TaskStatus:
+        """Return the task's current status. See `TaskHandle.status`."""
         return await self._client.status(self.key)
 
     async def wait(self, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until the task has finished. See `TaskHandle.wait`."""
         await self._client.wait([self.key], timeout_s)
 
     @overload
@@ -106,16 +152,24 @@ class AsyncTaskHandle(_Handle[AsyncCalls, Returned]):
     @overload
     async def result(self, timeout_s: float = TIMEOUT_S) -> Returned: ...
     async def result(self, timeout_s: float = TIMEOUT_S) -> Any:
+        """Wait until the task has finished and return its result. See `TaskHandle.result`."""
         return await self._client.result(self.key, timeout_s)
 
     async def cancel(self, *, kill: bool = False) -> Cancellation:
+        """Cancel the task. See `TaskHandle.cancel`."""
         return (await self._client.cancel([self.key], kill=kill))[0]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finished:
-    """How one task of a group ended. `value`: what its handler returned. `error`: why there is none, as `TaskHandle.result` would raise
-    it."""
+    """One finished task of a group, from `TaskGroup.results`.
+
+    Attributes:
+        key: The task's key.
+        state: Its final state: `DONE`, `DEAD`, `CANCELLED` or `EXPIRED`.
+        value: The handler's return value, if `error` is `None`.
+        error: The exception that `TaskHandle.result` would raise, or `None`.
+    """
 
     key: int
     state: TaskState
@@ -147,36 +201,94 @@ class _Group(Sequence[AnyHandle]):
 
 
 class TaskGroup(_Group[TaskHandle]):
-    """Made by `Client.submit_many`, or of any keys by `Client.group`. `run`: of the client."""
+    """A sequence of `TaskHandle` objects, in submission order, that can be monitored and cancelled together.
+
+    `Client.submit_many` and `Client.group` create groups.
+
+    ```python
+    group = client.submit_many("thumbnail", [(path,) for path in paths])
+    for one in group.results(timeout_s=3600):
+        print(one.key, one.value)
+    ```
+
+    Attributes:
+        keys: The keys of the tasks, in order.
+    """
 
     def __init__(self, client: Calls, keys: Sequence[int], following: GroupFollower, run: Callable[..., Any]) -> None:
         super().__init__(keys, following, lambda key: TaskHandle(client, key))
         self._client, self._run = client, run
 
     def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
-        """How many are in which state: one short question, however many they are."""
+        """Count the tasks in each state. This needs one request per 200,000 tasks.
+
+        Args:
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The `TaskCounts`.
+
+        Raises:
+            Unavailable: No node responded.
+        """
         counts: TaskCounts = self._run(self._following.count(timeout_s))
         return counts
 
     def wait(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
-        """Until all have ended: how. Raises `WaitTimeout`, `Unavailable`."""
+        """Wait until all tasks have finished, successfully or not.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Returns:
+            The number of tasks in each final state.
+
+        Raises:
+            WaitTimeout: Some tasks did not finish in time. They are not cancelled.
+            Unavailable: No node responded.
+        """
         counts: TaskCounts = self._run(self._following.wait(timeout_s))
         return counts
 
     def results(self, timeout_s: float = TIMEOUT_S) -> Iterator[Finished]:
-        """Each task once, as they end, dead and cancelled ones too. Raises `WaitTimeout` when some have not ended by then,
-        `Unavailable`."""
+        """Iterate over the tasks as they finish, including those that failed, expired or were cancelled.
+
+        Args:
+            timeout_s: How long to wait for the whole group, in seconds.
+
+        Yields:
+            One `Finished` per task.
+
+        Raises:
+            WaitTimeout: Some tasks did not finish in time. They are not cancelled.
+            Unavailable: No node responded.
+        """
         left = Left(self.keys, self._following.now())
         while left:
             yield from map(_finished, self._run(self._following.next_ended(left, timeout_s)))
 
     def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
-        """As `TaskHandle.cancel`, an answer for each, in order."""
+        """Cancel all tasks of the group, as `TaskHandle.cancel` does.
+
+        Args:
+            kill: Kill the workers of tasks that have not stopped after one second.
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Returns:
+            One `Cancellation` per task, in order.
+
+        Raises:
+            Unavailable: No node or no quorum was available. It is safe to call again.
+        """
         return self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
 
 
 class AsyncTaskGroup(_Group[AsyncTaskHandle]):
-    """The twin of `TaskGroup`."""
+    """A sequence of `AsyncTaskHandle` objects. This is the asyncio version of `TaskGroup`.
+
+    Attributes:
+        keys: The keys of the tasks, in order.
+    """
 
     def __init__(
         self, client: AsyncCalls, keys: Sequence[int], following: GroupFollower, run: Callable[..., Awaitable[Any]]
@@ -185,20 +297,24 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
         self._client, self._run = client, run
 
     async def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
+        """Count the tasks in each state. See `TaskGroup.progress`."""
         counts: TaskCounts = await self._run(self._following.count(timeout_s))
         return counts
 
     async def wait(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
+        """Wait until all tasks have finished. See `TaskGroup.wait`."""
         counts: TaskCounts = await self._run(self._following.wait(timeout_s))
         return counts
 
     async def results(self, timeout_s: float = TIMEOUT_S) -> AsyncIterator[Finished]:
+        """Iterate with `async for` over the tasks as they finish. See `TaskGroup.results`."""
         left = Left(self.keys, self._following.now())
         while left:
             for one in await self._run(self._following.next_ended(left, timeout_s)):
                 yield _finished(one)
 
     async def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
+        """Cancel all tasks of the group. See `TaskGroup.cancel`."""
         return await self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
 
 

@@ -1,10 +1,4 @@
-"""What a client says of schedules: `client.schedules`, and its twin for asyncio.
-
-    client.schedules.add("nightly", "send_report", ["sales"], cron="0 2 * * *", zone="Europe/Berlin")
-    client.schedules.run("nightly").result()
-
-All raise `Refused` or `Unavailable`, and are safe to repeat. `who` is recorded; by default it is you@this-host.
-"""
+"""The schedule calls of a client, `client.schedules`, and their twin for asyncio."""
 
 from __future__ import annotations
 
@@ -24,12 +18,7 @@ COMING = 5  # fire times told of a schedule
 
 
 class ScheduleOptions(TypedDict, total=False):
-    """When: one of `cron` (five fields, or @daily ..), `every_s` and `at` (once, with a time zone). `zone`: in which cron is read.
-
-    `misfire`: what becomes of fire times that nobody could fire within a minute, "once" (the newest is run), "skip", "all". `overlap`: and
-    of one that finds the last run still at work, "allow", "skip", "queue". `jitter_s`: each firing is late by a part of it. `expires_s`: no
-    run begins so long after it was due. `time_argument`: the handler is given the fire time under this name. `kind`, `priority`,
-    `guarantee`: as of a submit."""
+    """The keyword options of `ScheduleCalls.add`, which documents them."""
 
     cron: str
     every_s: float
@@ -56,7 +45,11 @@ def new_schedule(
     expires_s: float = 0.0,
     **options: Any,
 ) -> Schedule:
-    """`arguments` as of `new_task`, the rest as in `ScheduleOptions`. Raises `Refused`."""
+    """Build a schedule for `ScheduleCalls.add_made`. The parameters are those of `ScheduleCalls.add`.
+
+    Raises:
+        Refused: The arguments cannot be serialized, or a time or duration is invalid.
+    """
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
     try:
         encoded = encode_arguments(args, kwargs)
@@ -104,7 +97,16 @@ class _Calls(Generic[Handle]):
 
 
 class ScheduleCalls(_Calls[Handle]):
-    """Blocking and thread-safe, as its client."""
+    """The cron and interval schedules of a cluster, available as `client.schedules`.
+
+    ```python
+    client.schedules.add("nightly", "send_report", ["sales"], cron="0 2 * * *", zone="Europe/Berlin")
+    client.schedules.run("nightly").result()
+    ```
+
+    The methods block and are thread-safe. Each raises `Unavailable` if no node or no quorum is available. All except
+    `run`, which creates a task on every call, are safe to repeat.
+    """
 
     def add(
         self,
@@ -116,38 +118,117 @@ class ScheduleCalls(_Calls[Handle]):
         who: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> bool:
-        """False: it was there, with the same content. Other content is refused, unless you `replace` it."""
+        """Create a schedule. Pass exactly one of `cron`, `every_s` and `at`.
+
+        The options are:
+
+        - `cron`: A cron expression with five fields, or an alias such as `@daily`.
+        - `every_s`: An interval in seconds, counted from when the schedule is added.
+        - `at`: A timezone-aware `datetime`, to fire once.
+        - `zone`: The IANA time zone for `cron`. The default is `"UTC"`.
+        - `misfire`: How to handle fire times that were missed by more than a minute: run the latest (`"once"`, the
+          default), run none (`"skip"`), or run each, up to the latest 1,000 (`"all"`).
+        - `overlap`: What to do if the previous task has not finished: run concurrently (`"allow"`, the default), skip
+          the firing (`"skip"`), or run afterwards (`"queue"`).
+        - `jitter_s`: Delay each firing by a pseudorandom time of up to this many seconds.
+        - `expires_s`: Do not start a task later than this many seconds after it was due.
+        - `time_argument`: Pass the fire time to the handler as a keyword argument with this name.
+        - `kind`, `priority`, `guarantee`: As for `Client.options`.
+
+        Args:
+            name: The schedule's unique name.
+            handler: The handler's name.
+            arguments: A sequence of positional arguments or a mapping of keyword arguments.
+            replace: Replace an existing schedule that has this name and a different definition.
+            who: The name to record for the change. The default is `user@host`.
+            **options: The options above.
+
+        Returns:
+            `True` if the schedule was added or replaced, and `False` if an identical one already existed.
+
+        Raises:
+            Refused: The handler is unknown, the arguments or options are invalid, or a different schedule has this name
+                and `replace` is not set.
+        """
         return self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
 
     def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
-        """One that was made by `new_schedule`."""
+        """Create a schedule that was built by `new_schedule`. See `add` for the result and errors.
+
+        Args:
+            schedule: The schedule.
+            replace: Replace an existing schedule that has this name and a different definition.
+            who: The name to record for the change. The default is `user@host`.
+        """
         added: bool = self._add(schedule, replace, who)
         return added
 
     def list(self, *names: str, coming: int = COMING) -> list[ScheduleView]:
-        """All by name, or these; with so many coming fire times of each."""
+        """Return schedules with their state and next fire times.
+
+        Args:
+            *names: The schedules to return; all by default. Unknown names are ignored.
+            coming: How many upcoming fire times to include per schedule.
+
+        Returns:
+            One `ScheduleView` per schedule, sorted by name.
+        """
         views: list[ScheduleView] = self._look(names, coming)
         return views
 
     def pause(self, name: str, *, who: str | None = None) -> None:
-        """What falls into a pause is dropped; what is to run once waits until it is resumed."""
+        """Pause a schedule. Fire times during the pause are dropped, but a one-time schedule fires when resumed.
+
+        Args:
+            name: The schedule's name.
+            who: The name to record for the change. The default is `user@host`.
+
+        Raises:
+            Refused: There is no such schedule.
+        """
         self._change("pause", name, who)
 
     def resume(self, name: str, *, who: str | None = None) -> None:
+        """Resume a paused schedule.
+
+        Args:
+            name: The schedule's name.
+            who: The name to record for the change. The default is `user@host`.
+
+        Raises:
+            Refused: There is no such schedule.
+        """
         self._change("resume", name, who)
 
     def remove(self, name: str, *, who: str | None = None) -> None:
-        """Firings that are stored already run."""
+        """Delete a schedule. Tasks that it has already stored still run.
+
+        Args:
+            name: The schedule's name.
+            who: The name to record for the change. The default is `user@host`.
+        """
         self._change("remove", name, who)
 
     def run(self, name: str, *, who: str | None = None) -> Handle:
-        """Now, beside its fire times, also when it is paused. With overlap "queue" it waits for the last run, with "skip" it is refused
-        until that is over."""
+        """Fire a schedule now, in addition to its fire times, even if it is paused.
+
+        With `overlap="queue"`, the new task waits until the previous one has finished.
+
+        Args:
+            name: The schedule's name.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            A handle for the new task.
+
+        Raises:
+            Refused: There is no such schedule, or it has `overlap="skip"` and its previous task has not finished.
+        """
         return self._handle(self._change("run", name, who))
 
 
 class AsyncScheduleCalls(_Calls[Handle]):
-    """The twin of `ScheduleCalls`."""
+    """The schedules of a cluster, available as `AsyncClient.schedules`. The asyncio version of `ScheduleCalls`."""
 
     async def add(
         self,
@@ -159,26 +240,33 @@ class AsyncScheduleCalls(_Calls[Handle]):
         who: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> bool:
+        """Create a schedule. See `ScheduleCalls.add`."""
         return await self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
 
     async def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
+        """Create a schedule that was built by `new_schedule`. See `ScheduleCalls.add_made`."""
         added: Awaitable[bool] = self._add(schedule, replace, who)
         return await added
 
     async def list(self, *names: str, coming: int = COMING) -> list[ScheduleView]:
+        """Return schedules with their state and next fire times. See `ScheduleCalls.list`."""
         views: Awaitable[list[ScheduleView]] = self._look(names, coming)
         return await views
 
     async def pause(self, name: str, *, who: str | None = None) -> None:
+        """Pause a schedule. See `ScheduleCalls.pause`."""
         await self._change("pause", name, who)
 
     async def resume(self, name: str, *, who: str | None = None) -> None:
+        """Resume a paused schedule. See `ScheduleCalls.resume`."""
         await self._change("resume", name, who)
 
     async def remove(self, name: str, *, who: str | None = None) -> None:
+        """Delete a schedule. See `ScheduleCalls.remove`."""
         await self._change("remove", name, who)
 
     async def run(self, name: str, *, who: str | None = None) -> Handle:
+        """Fire a schedule now and return the task's handle. See `ScheduleCalls.run`."""
         return self._handle(await self._change("run", name, who))
 
 

@@ -76,7 +76,20 @@ class OutboxTable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxRow:
-    """A task that waits in the outbox. `try_ms` None: it was refused for good, and `error` says why."""
+    """One task in the outbox table, as returned by `Outbox.refused`.
+
+    Attributes:
+        id: The row's ID, for `Outbox.retry` and `Outbox.discard`.
+        format: The version of the row format.
+        task_key: The task's key, or `None` until the relay has assigned one.
+        handler: The handler's name.
+        arguments: The encoded arguments.
+        options: The task's options, as JSON.
+        submitted_ms: When the row was written, in milliseconds since the Unix epoch.
+        try_ms: The earliest time of the next submit, or 0 for immediately. `None` means that the relay has given up.
+        refusals: How many times the cluster has refused the task.
+        error: Why the last submit failed, or `None`.
+    """
 
     id: str
     format: int

@@ -45,7 +45,12 @@ _log = logging.getLogger(__name__)
 
 
 class Relay:
-    """Made by `Outbox.relay`. Threads do not live on in forked processes: start it after the fork."""
+    """Submits committed outbox rows to the cluster and then deletes them. Create it with `Outbox.relay`.
+
+    As a context manager it calls `start` and `stop`. A relay can be killed at any time, and several can share a table:
+    a row that is submitted again keeps its key and is therefore the same task. Database and cluster errors are logged
+    and retried.
+    """
 
     def __init__(self, client: Client, table: OutboxTable, connect: Callable[[], Any]) -> None:
         self._client, self._table, self._connect = client, table, connect
@@ -63,14 +68,15 @@ class Relay:
         self.stop()
 
     def start(self) -> None:
+        """Start the relay in a background thread, once. In a server that forks, call this after the fork."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Returns when the round in hand is over. What is left in the table waits for the next relay."""
+        """Stop the relay after its current batch. The remaining rows stay in the table for the next relay."""
         self._thread.stop()
 
     def run(self) -> None:
-        """In the foreground, as the only work of a process, until SIGTERM or SIGINT."""
+        """Run the relay in the foreground until SIGTERM or SIGINT. Call this from the main thread."""
         stopping = self._thread.stopping
         before = {
             number: signal.signal(number, lambda *_: stopping.set()) for number in (signal.SIGTERM, signal.SIGINT)
@@ -82,7 +88,10 @@ class Relay:
                 signal.signal(number, handler)
 
     def run_once(self) -> None:
-        """What is committed now is submitted when this returns, say in a test. Errors of the database pass through."""
+        """Submit the committed rows and return, for example in a test.
+
+        Rows that the cluster does not accept stay in the table. Database errors propagate to the caller.
+        """
         database = database_of(self._connect())
         try:
             while self._round(database) == 0.0:

@@ -1,4 +1,4 @@
-"""One class for each reaction of a caller."""
+"""The exceptions of clients and nodes. Each class calls for a different reaction from the caller."""
 
 from __future__ import annotations
 
@@ -10,18 +10,31 @@ from quorate.executor.retries import stored_name
 
 
 class Unavailable(QuorateError):
-    """No node, no majority or no broker right now: try again later. `key`: of a submit that may have been stored; under this key the next
-    try is the same task."""
+    """No node, no quorum or no Kafka broker was available before the deadline. Try again later.
+
+    The request may still have taken effect. To retry a submit without creating a duplicate, pass the same key:
+    `client.options(key=error.key).submit(...)`.
+
+    Attributes:
+        key: The key of a submitted task that may have been stored. It is 0 if the task was not sent or the call was not
+            a submit.
+    """
 
     key: int = 0
 
 
 class NobodyThere(Unavailable):
-    """Nothing listens at this address."""
+    """No process is listening at a node's address. Check the address, or start the node."""
 
 
 class Exhausted(QuorateError):
-    """Too much work waits in the cluster already: submit again after `retry_after_s`, under the same key if it has one."""
+    """A submit was rejected because the lane's backlog is over its limit (backpressure).
+
+    Wait for `retry_after_s` and submit again, with the same key if you chose one.
+
+    Attributes:
+        retry_after_s: The suggested wait, in seconds.
+    """
 
     def __init__(self, sentence: str, *, retry_after_s: float) -> None:
         super().__init__(sentence)
@@ -29,35 +42,55 @@ class Exhausted(QuorateError):
 
 
 class SettingsError(QuorateError):
-    """A setting is missing or wrong; the text names it and says what is expected."""
+    """A setting of a client, node or outbox is missing or invalid. Correct the setting that the message names."""
 
 
 class RecordError(QuorateError):
-    """Bytes from Kafka that are no task of ours; they go to the dead topic with this reason."""
+    """A task cannot be encoded as a Kafka record, or a record cannot be read as a task.
+
+    Nodes handle this error: they refuse the submit, or move the record to the dead-letter queue with this message.
+    """
 
 
 class TaskDead(QuorateError):
-    """The awaited task has no result and never will: it failed for good, and the text is its last error, or it `WasCancelled`.
+    """The awaited task has no result, because it failed permanently, expired or was cancelled.
 
-    `classes`: names of what the handler raised and of its bases, most special first; `was(ValueError)` looks there."""
+    For a failed task, the message is its last error. Fix the cause, then retry the task from the dead-letter queue with
+    `quorate dead retry`. Cancellation raises the subclass `WasCancelled`.
+
+    Attributes:
+        classes: The names of the exception class that the handler raised and of its base classes, most specific first.
+            Empty if the task did not fail with an exception.
+    """
 
     def __init__(self, sentence: str, classes: Sequence[str] = ()) -> None:
         super().__init__(sentence)
         self.classes = tuple(classes)
 
     def was(self, kind: type[BaseException] | str) -> bool:
-        """By class, by full name ("requests.exceptions.Timeout") or by bare name."""
+        """Return whether the handler raised an exception of this class or of a subclass.
+
+        Args:
+            kind: An exception class, its full name (`"requests.exceptions.Timeout"`) or its bare name (`"Timeout"`).
+        """
         wanted = kind if isinstance(kind, str) else stored_name(f"{kind.__module__}.{kind.__qualname__}")
         return any(wanted in (name, name.rpartition(".")[2]) for name in self.classes)
 
 
 class WasCancelled(TaskDead):
-    """Somebody cancelled the awaited task, or purged all of its kind."""
+    """The awaited task was cancelled, or its handler or lane was purged. Submit a new task if you still need it."""
 
 
 class ResultGone(QuorateError):
-    """The task was executed, and what it returned is kept no more, or could not be sent."""
+    """The task succeeded, but its result has expired or could not be serialized.
+
+    Do not run the task again unless that is safe. To avoid the error, fetch results sooner, raise the nodes'
+    `--result-ttl-s`, or store the data elsewhere and return a reference to it.
+    """
 
 
 class WaitTimeout(QuorateError):
-    """The deadline passed before the task was executed; it is still stored and will run."""
+    """The task did not finish, or its result was not available, before the deadline.
+
+    The task is not cancelled. Wait again, or use `Client.explain` to find out why it has not finished.
+    """

@@ -1,6 +1,6 @@
-"""What operators see of a node, of the cluster and of tasks that need them: plain values, filled by the node, shown by the command line.
+"""The read-only values that `Client` returns to operators, and the filters that select them.
 
-Keys, seconds (`_s`) and wall-clock milliseconds (`_ms`) are as in `task.py`.
+Names that end in `_s` are durations in seconds. Times that end in `_ms` are milliseconds since the Unix epoch.
 """
 
 from __future__ import annotations
@@ -13,8 +13,20 @@ from quorate.cluster.values.schedule import Schedule
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneView:
-    """One lane of one node. `room`: tasks that it would take now; `backlog_s`: seconds of work queued for all its slots together.
-    `waiting`: tasks stored in the partitions that it reads and not begun; `waits_since_ms`: since when the oldest does, 0: none."""
+    """The load of one lane on one node.
+
+    Attributes:
+        lane: The lane's name.
+        queued: Tasks queued in the node's executor.
+        running: Tasks that are running.
+        slots: The number of tasks that can run concurrently.
+        room: How many more tasks the lane would accept now.
+        backlog_s: The estimated seconds needed to run the queued tasks, using all slots.
+        mean_s: The mean run time of a task.
+        median_wait_s: The median time that tasks waited before starting.
+        waiting: Tasks in this node's partitions that have not started.
+        waits_since_ms: Since when the oldest of them has been waiting, in milliseconds since the Unix epoch, or 0.
+    """
 
     lane: str
     queued: int
@@ -30,7 +42,15 @@ class LaneView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerView:
-    """One member as the asked node sees it. `api` is empty when not yet known."""
+    """One member of the cluster, as the responding node sees it.
+
+    Attributes:
+        name: The member's name.
+        peer: Its peer address.
+        api: Its API address, or empty if not yet known.
+        connected: Whether the responding node is connected to it.
+        round_trip_ms: The last measured round-trip time, or `None`.
+    """
 
     name: str
     peer: str
@@ -40,7 +60,13 @@ class PeerView:
 
 
 class DrainState(enum.StrEnum):
-    """Of a node that operators drain. Under way: something still runs there. A `str`, as it travels in messages."""
+    """How far a node has been drained. The members are strings.
+
+    Attributes:
+        NONE: The node is not being drained.
+        UNDER_WAY: The node accepts no new work, but tasks are still running on it.
+        DONE: The node is drained.
+    """
 
     NONE = ""
     UNDER_WAY = "under way"
@@ -49,7 +75,32 @@ class DrainState(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeView:
-    """What one node says of itself and of the others."""
+    """One node's report on itself and its peers, from `Client.nodes`.
+
+    Attributes:
+        name: The node's name.
+        peer: Its peer address.
+        api: Its API address.
+        pid: Its process ID.
+        version: Its Quorate version.
+        ready: Whether it is ready to serve.
+        leader: The leader's peer address, or `None` if no leader is known.
+        is_leader: Whether this node is the leader.
+        term: The current Raft term.
+        session: Its session number in the ledger, or `None`.
+        executed: The number of executed keys in its replica of the ledger.
+        high_water: The lowest key that has not been issued.
+        state_hash: A hash of its ledger state, for comparing replicas.
+        kafka: The addresses of its Kafka brokers.
+        worker_pids: The process IDs of its workers.
+        handlers: The names of its handlers.
+        lanes: The load of each lane.
+        peers: The members, as this node sees them.
+        counters: Event counters since the node started, by name.
+        certificate_ends: When its peer certificate expires (ISO 8601), or `None` without TLS between nodes.
+        drain: A `DrainState` value.
+        why_not_ready: Why the node is not ready. Empty if it is ready or runs version 0.1.
+    """
 
     name: str
     peer: str
@@ -57,7 +108,7 @@ class NodeView:
     pid: int
     version: str
     ready: bool
-    leader: str | None  # the leader's peer address
+    leader: str | None
     is_leader: bool
     term: int
     session: int | None
@@ -70,16 +121,34 @@ class NodeView:
     lanes: tuple[LaneView, ...] = ()
     peers: tuple[PeerView, ...] = ()
     counters: dict[str, int] = field(default_factory=dict)
-    certificate_ends: str | None = None  # ISO 8601; without TLS between nodes there is none
-    drain: str = ""  # as in `DrainState`
-    why_not_ready: str = ""  # a node of 0.1 does not say
+    certificate_ends: str | None = None
+    drain: str = ""
+    why_not_ready: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MachineView:
-    """What a node finds around itself. `now_ms`: its wall clock. `disk_..`: of its data directory. `memory_..`: of the control group that
-    is closest to its limit, or of the machine. `shared`: settings that all nodes must have alike. `kafka_trouble`, `sources`: why it cannot
-    use brokers or handlers, "" and empty if it can. `topics`: those that lack something in Kafka."""
+    """One node's report on its host and environment, from `Client.machines`.
+
+    Attributes:
+        node: The node's name.
+        version: Its Quorate version.
+        python: Its Python version.
+        now_ms: Its wall clock, in milliseconds since the Unix epoch.
+        data_dir: The path of its data directory.
+        disk_free_bytes: The free space on that directory's file system.
+        disk_bytes: The size of that file system.
+        descriptors: The number of open file descriptors.
+        descriptors_max: The limit on open file descriptors.
+        memory_bytes: The memory used by the control group that is closest to its limit, or by the machine.
+        memory_max_bytes: The corresponding memory limit.
+        cores: The number of CPU cores available to the node.
+        shared: The settings that must be the same on all nodes, by name.
+        certificate_ends: When its peer certificate expires (ISO 8601), or `None`.
+        kafka_trouble: Why the node cannot use Kafka, or empty if it can.
+        topics: Problems with Kafka topics.
+        sources: Problems with handler sources.
+    """
 
     node: str
     version: str
@@ -94,7 +163,7 @@ class MachineView:
     memory_max_bytes: int
     cores: float
     shared: dict[str, str] = field(default_factory=dict)
-    certificate_ends: str | None = None  # ISO 8601
+    certificate_ends: str | None = None
     kafka_trouble: str = ""
     topics: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
@@ -102,8 +171,15 @@ class MachineView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberView:
-    """One node of the group, as the asked node sees it. `node` is its address for the other members. `without_vote`: it works, and
-    no majority needs it. `drained`: operators want it to take no new work."""
+    """One node of the Raft group, from `Client.members`.
+
+    Attributes:
+        node: Its peer address.
+        is_leader: Whether it is the leader.
+        connected: Whether the responding node is connected to it.
+        without_vote: Whether it is a non-voting node, which runs tasks but does not count toward the quorum.
+        drained: Whether an operator has told it to accept no new work.
+    """
 
     node: str
     is_leader: bool
@@ -114,7 +190,17 @@ class MemberView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunnerView:
-    """One runner process of a node. `form`: "process", "threads", "loop"."""
+    """One runner process of a node.
+
+    Attributes:
+        pid: Its process ID.
+        form: How it runs tasks: `"process"`, `"threads"` or `"loop"`.
+        is_long: Whether it runs long tasks.
+        slots: The number of tasks that it can run concurrently.
+        running: The number of tasks that it is running.
+        state: Its lifecycle state.
+        rss_bytes: Its resident memory.
+    """
 
     pid: int
     form: str
@@ -127,8 +213,17 @@ class RunnerView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceView:
-    """One source of handlers on a node. `state`: "loading", "ready", "on trial", "failed", "disabled", or "refused" for a plugin that is
-    not loaded. `why`: its last trouble."""
+    """One source of handlers on a node, such as a module or a plugin.
+
+    Attributes:
+        name: The source's name.
+        kind: The type of source.
+        version: The version of the source.
+        state: `"loading"`, `"ready"`, `"on trial"`, `"failed"`, `"disabled"`, or `"refused"` for a plugin that was not
+            loaded.
+        handlers: The names of the handlers that it provides.
+        why: Its most recent error, or empty.
+    """
 
     name: str
     kind: str
@@ -140,7 +235,12 @@ class SourceView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaitingView:
-    """So many tasks of the cluster wait for a handler that no node has."""
+    """The tasks that are waiting for a handler that no node has.
+
+    Attributes:
+        handler: The missing handler's name.
+        tasks: The number of such tasks in the cluster.
+    """
 
     handler: str
     tasks: int
@@ -148,7 +248,14 @@ class WaitingView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RenameView:
-    """Tasks of `old` run as `new` while no node has `old`."""
+    """A handler rename, which applies while no node has a handler with the old name.
+
+    Attributes:
+        old: The name under which tasks are submitted.
+        new: The handler that runs them.
+        who: Who made the change.
+        at_ms: When it was made, in milliseconds since the Unix epoch.
+    """
 
     old: str
     new: str
@@ -158,8 +265,16 @@ class RenameView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlersView:
-    """`sources`: of this node. `waiting`: of the whole cluster, as this node knows it, about a second old; `is_all_waiting`: False while
-    there may be more, as some of what waits was not looked through yet."""
+    """One node's handler sources, and the cluster's missing and renamed handlers.
+
+    Attributes:
+        node: The node's name.
+        sources: This node's handler sources.
+        waiting: The tasks in the whole cluster that are waiting for missing handlers. The counts are about a second
+            old.
+        is_all_waiting: Whether `waiting` is complete. It is `False` until all parked tasks have been scanned.
+        renames: The renames in effect.
+    """
 
     node: str
     sources: tuple[SourceView, ...] = ()
@@ -170,7 +285,14 @@ class HandlersView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReasonView:
-    """Why something is as it is: `decision` on `subject`, by a rule with the numbers that it saw."""
+    """One automatic scheduling decision and the reason for it.
+
+    Attributes:
+        at_ms: When it was made, in milliseconds since the Unix epoch.
+        subject: What it applies to.
+        decision: What was decided.
+        why: The rule that applied, with the measurements that triggered it.
+    """
 
     at_ms: int
     subject: str
@@ -180,9 +302,24 @@ class ReasonView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerRunsView:
-    """What a node did for one handler since it started: tasks that it took (`submitted`), runs that it started, tasks that died there.
-    `run_counts`: how many runs took so long, by the edges of `executor/histogram.py`; `wait_counts`: how long tasks had waited when they
-    began."""
+    """One node's counters for one handler since the node started.
+
+    The histograms count values per bucket, not cumulatively. The upper bounds are 1, 2.5, 5, 10, 25, 50, 100, 250 and
+    500 ms, then 1, 2.5, 5, 10, 30, 60, 300 and 1,800 s. The last bucket is unbounded.
+
+    Attributes:
+        handler: The handler's name.
+        submitted: Tasks that this node accepted.
+        started: Runs that started.
+        done: Runs that succeeded.
+        failed: Runs that failed.
+        retried: Retries that were scheduled.
+        dead: Tasks that failed permanently.
+        run_counts: A histogram of run times.
+        run_sum_s: The sum of the run times.
+        wait_counts: A histogram of the time that tasks waited before starting.
+        wait_sum_s: The sum of the wait times.
+    """
 
     handler: str
     submitted: int
@@ -199,7 +336,18 @@ class HandlerRunsView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeriodView:
-    """Twenty seconds of a node, from `begin_ms` on; the rest as in `HandlerRunsView`, of all handlers."""
+    """One node's counters for all handlers over a period of 20 seconds.
+
+    Attributes:
+        begin_ms: The start of the period, in milliseconds since the Unix epoch.
+        started: Runs that started.
+        done: Runs that succeeded.
+        failed: Runs that failed.
+        run_counts: A histogram of run times, with the buckets of `HandlerRunsView`.
+        run_sum_s: The sum of the run times.
+        wait_counts: A histogram of the time that tasks waited before starting.
+        wait_sum_s: The sum of the wait times.
+    """
 
     begin_ms: int
     started: int
@@ -213,7 +361,13 @@ class PeriodView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunsView:
-    """`periods`: of the last hour, oldest first; the last one is not over."""
+    """One node's run statistics, from `Client.runs`.
+
+    Attributes:
+        node: The node's name.
+        handlers: The counters per handler since the node started.
+        periods: The last hour, oldest period first. The last period is still in progress.
+    """
 
     node: str
     handlers: tuple[HandlerRunsView, ...] = ()
@@ -222,8 +376,15 @@ class RunsView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BacklogView:
-    """One lane of the whole cluster, "delayed" or "parked" (paused, missing a handler, in doubt): tasks stored and not executed, and how
-    many seconds they are for all slots together; `work_s`: for a single one, above zero as long as there is a task."""
+    """The cluster-wide backlog of one lane.
+
+    Attributes:
+        lane: The lane's name, `"delayed"`, or `"parked"` for tasks that are paused, in doubt or missing a handler.
+        tasks: The number of stored tasks that have not been executed.
+        seconds: The estimated seconds needed to run them, using all slots.
+        paused: Whether the lane is paused.
+        work_s: The estimated seconds needed with a single slot. It is above zero while there is any task.
+    """
 
     lane: str
     tasks: int
@@ -234,7 +395,15 @@ class BacklogView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningView:
-    """A task that runs on the asked node, for so long."""
+    """A task that is running on the responding node.
+
+    Attributes:
+        key: The task's key.
+        handler: Its handler.
+        kind: Its `kind` option.
+        lane: The lane in which it runs.
+        running_s: How long it has been running.
+    """
 
     key: int
     handler: str
@@ -245,8 +414,17 @@ class RunningView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LanesView:
-    """What one node says of its lanes, its runners and its decisions, and of the cluster's backlog, as Kafka told it at `backlog_ms`, or 0.
-    Newest reason last."""
+    """One node's lanes, runners and scheduling decisions, from `Client.lanes`.
+
+    Attributes:
+        node: The node's name.
+        lanes: The load of each lane on this node.
+        runners: The node's runner processes.
+        backlog: The cluster-wide backlog per lane.
+        reasons: Recent scheduling decisions, newest last, if they were requested.
+        backlog_ms: When `backlog` was read from Kafka, in milliseconds since the Unix epoch, or 0 if it has not been.
+        longest: The tasks that have been running longest on this node.
+    """
 
     node: str
     lanes: tuple[LaneView, ...] = ()
@@ -259,7 +437,20 @@ class LanesView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabelView:
-    """What `node` learnt of (handler, kind). `routes`: tasks are stored in this lane. Times in seconds of wall clock."""
+    """The measured cost of one handler and kind, from `Client.labels`.
+
+    Attributes:
+        handler: The handler's name.
+        kind: The tasks' `kind` option.
+        node: The node that made the measurement.
+        lane: The lane chosen for these tasks.
+        why: The reason for that choice.
+        mean_s: The mean wall-clock run time.
+        p95_s: The p95 of the wall-clock run time.
+        cpu_s: The CPU time per run.
+        samples: The number of measured runs.
+        routes: Whether this label determines the lane in which new tasks are stored.
+    """
 
     handler: str
     kind: str
@@ -275,8 +466,16 @@ class LabelView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeView:
-    """One change of a limit. `verb`: "set", "clear", "pause", "resume", "purge", in a history also "rename" and "unrename"; `subject`:
-    "handler:NAME", "lane:NAME", "workers" .."""
+    """One change to a limit, pause, purge or rename.
+
+    Attributes:
+        number: The sequence number of the change.
+        at_ms: When it was made, in milliseconds since the Unix epoch.
+        who: Who made it.
+        verb: `"set"`, `"clear"`, `"pause"`, `"resume"` or `"purge"`; in a history also `"rename"` or `"unrename"`.
+        subject: What it applies to, such as `"handler:NAME"`, `"lane:NAME"` or `"workers"`.
+        value: The new limit for `"set"`, otherwise `None`.
+    """
 
     number: int
     at_ms: int
@@ -288,7 +487,14 @@ class ChangeView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitsView:
-    """What is in force, each with the change that made it so, and the newest changes, the last one last."""
+    """The limits, pauses and purges in effect, each shown as the change that established it.
+
+    Attributes:
+        numbers: The numeric limits.
+        paused: The pauses.
+        purged: The purges.
+        history: Recent changes, newest last.
+    """
 
     numbers: tuple[ChangeView, ...] = ()
     paused: tuple[ChangeView, ...] = ()
@@ -298,19 +504,37 @@ class LimitsView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadFilter:
-    """What all must be true of a dead task. `keys` and `places` ("PARTITION:OFFSET") name some; with both, either counts."""
+    """A selection of tasks in the dead-letter queue.
+
+    A task must match every field that is set, except that it needs to match only one of `keys` and `places`.
+
+    Attributes:
+        keys: Task keys.
+        places: Positions in the dead-letter topic, as `"PARTITION:OFFSET"`.
+        handler: The handler's name.
+        since_ms: Only tasks that failed at or after this time, in milliseconds since the Unix epoch.
+        error: A case-insensitive substring of the error message.
+        outcome: `"dead"` or `"abandoned"`.
+    """
 
     keys: tuple[int, ...] = ()
     places: tuple[str, ...] = ()
     handler: str = ""
-    since_ms: int = 0  # it died then or later
-    error: str = ""  # a part of the text, in any case of letters
-    outcome: str = ""  # "dead" or "abandoned"
+    since_ms: int = 0
+    error: str = ""
+    outcome: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttemptView:
-    """One run of a task that failed."""
+    """One failed attempt of a task.
+
+    Attributes:
+        attempt: The attempt number.
+        at_ms: When it failed, in milliseconds since the Unix epoch.
+        node: The node that ran it.
+        error: The error message.
+    """
 
     attempt: int
     at_ms: int
@@ -320,8 +544,22 @@ class AttemptView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadView:
-    """A record of the dead topic. Key 0: it is no task that this node can read; only its place names it. `settled`: "" or what was done.
-    `outcome`: "dead", or "abandoned" if it may have run and its at-most-once handler never lets it run again."""
+    """One task in the dead-letter queue.
+
+    Attributes:
+        key: The task's key, or 0 if the node cannot read the record as a task. Select such a record by `place`.
+        place: Its position in the dead-letter topic, as `"PARTITION:OFFSET"`.
+        handler: Its handler.
+        kind: Its `kind` option.
+        submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
+        died_ms: When it failed permanently, in milliseconds since the Unix epoch.
+        error: The final error.
+        retry_of: The key of the dead task that this task was a retry of, or 0.
+        attempts: Its failed attempts.
+        arguments: The encoded arguments if they were requested, otherwise `None`.
+        settled: Whether it has been retried or discarded, as text. Empty if neither.
+        outcome: `"dead"`, or `"abandoned"` for an at-most-once task that may have run and is not run again.
+    """
 
     key: int
     place: str
@@ -339,7 +577,14 @@ class DeadView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadPage:
-    """`looked` of `total` records were looked at; the next call begins at `cursor`, which is "" at the end."""
+    """One page of the dead-letter queue, from `Client.dead`.
+
+    Attributes:
+        tasks: The matching tasks. A page can be empty without being the last.
+        cursor: The position of the next page, or empty on the last page.
+        looked: The number of records scanned.
+        total: The number of records in the dead-letter topic.
+    """
 
     tasks: tuple[DeadView, ...]
     cursor: str
@@ -349,21 +594,45 @@ class DeadPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFilter:
-    """What all must be true of a run in the history. `keys`: any of these. `state`: a `RunState`."""
+    """A selection of runs in the task history. A run must match every field that is set.
+
+    Attributes:
+        keys: Task keys, any of which may match.
+        handler: The handler's name.
+        state: How the run ended; see `RunView`.
+        node: The name of the node that ran it.
+        since_ms: Only runs that ended at or after this time, in milliseconds since the Unix epoch.
+        until_ms: Only runs that ended before this time. 0 means no limit.
+        error: A case-insensitive substring of the error message.
+    """
 
     keys: tuple[int, ...] = ()
     handler: str = ""
     state: str = ""
     node: str = ""
-    since_ms: int = 0  # it ended then or later,
-    until_ms: int = 0  # and before then; 0: until now
-    error: str = ""  # a part of the text, in any case of letters
+    since_ms: int = 0
+    until_ms: int = 0
+    error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunView:
-    """One run of a task that has ended, or the end of a task that never ran. `state`: "failed" when it runs again, at `again_ms`. `run_s`:
-    0 if it took less than a millisecond, or nobody measured it."""
+    """One finished run of a task, or the end of a task that never ran.
+
+    Attributes:
+        key: The task's key.
+        handler: Its handler.
+        kind: Its `kind` option.
+        state: `"done"`, `"failed"` (it will be retried), `"dead"`, `"abandoned"`, `"cancelled"`, `"expired"` or `"in
+            doubt"`.
+        attempt: The attempt number.
+        node: The node that ran it.
+        submitted_ms: When the task was submitted, in milliseconds since the Unix epoch.
+        ended_ms: When the run ended, in milliseconds since the Unix epoch.
+        run_s: The run time, or 0 if it was under a millisecond or not measured.
+        error: The error message, or empty.
+        again_ms: For a failed run, when the retry is due, in milliseconds since the Unix epoch.
+    """
 
     key: int
     handler: str
@@ -380,9 +649,18 @@ class RunView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryPage:
-    """The newest run first. `looked` of `total` records of the history were looked at, back to `back_to_ms`; the next call begins at
-    `cursor`, which is "" at the end. `left_out`: so many more runs succeeded in the part that was looked at, in floods, and are not told
-    one by one. `is_kept` False: this cluster keeps no history."""
+    """One page of the task history, from `Client.history`.
+
+    Attributes:
+        runs: The matching runs, newest first. A page can be empty without being the last.
+        cursor: The position of the next page, or empty on the last page.
+        looked: The number of history records scanned.
+        total: The number of history records.
+        back_to_ms: How far back the scan reached, in milliseconds since the Unix epoch.
+        left_out: The number of successful runs in the scanned part that were counted but not recorded individually,
+            because of high throughput.
+        is_kept: `False` if the cluster keeps no history.
+    """
 
     runs: tuple[RunView, ...]
     cursor: str
@@ -395,7 +673,12 @@ class HistoryPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WhyView:
-    """One reason. `code`: for programs, as "handler-paused"; the sentence may change."""
+    """One reason for a task's state.
+
+    Attributes:
+        code: A stable identifier for programs, such as `"handler-paused"`.
+        sentence: An explanation for people. Its wording may change.
+    """
 
     code: str
     sentence: str
@@ -403,8 +686,17 @@ class WhyView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainView:
-    """Where a task is and why. `state`: a `TaskState`. `handler`, `submitted_ms`: empty where they are not known. `runs`: the newest first.
-    `ask`: the API of the node that has it in hand and knows more, "" if that is this one, or none."""
+    """A task's state and the reasons for it, from `Client.explain`.
+
+    Attributes:
+        key: The task's key.
+        state: A `TaskState` value.
+        handler: Its handler, or empty if unknown.
+        submitted_ms: When it was submitted, in milliseconds since the Unix epoch, or 0 if unknown.
+        whys: The reasons.
+        runs: Its runs in the history, newest first.
+        ask: The API address of another node that holds the task and knows more, or empty.
+    """
 
     key: int
     state: str
@@ -417,7 +709,14 @@ class ExplainView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettledView:
-    """What became of one dead task: retried under `new_key` or discarded, or left as it is because of `error`."""
+    """The result of retrying or discarding one dead task.
+
+    Attributes:
+        key: The dead task's key.
+        place: Its position in the dead-letter topic, as `"PARTITION:OFFSET"`.
+        new_key: The key of the new task if it was retried, otherwise 0.
+        error: Why the task was left unchanged, or empty on success.
+    """
 
     key: int
     place: str
@@ -427,7 +726,14 @@ class SettledView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettledPage:
-    """As `DeadPage`."""
+    """One page of results from `Client.settle_dead`.
+
+    Attributes:
+        tasks: The result for each matching task.
+        cursor: The position of the next page, or empty on the last page.
+        looked: The number of records scanned.
+        total: The number of records in the dead-letter topic.
+    """
 
     tasks: tuple[SettledView, ...]
     cursor: str
@@ -437,7 +743,17 @@ class SettledPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DelayedView:
-    """A task that is not due yet. `after`: attempts that have failed, `error`: of the last of them."""
+    """A task that is not due yet, because it was delayed or is waiting for a retry.
+
+    Attributes:
+        key: The task's key.
+        handler: Its handler.
+        kind: Its `kind` option.
+        submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
+        due_ms: When it is due, in milliseconds since the Unix epoch.
+        after: The number of its last failed attempt, or 0.
+        error: The error of that attempt, or empty.
+    """
 
     key: int
     handler: str
@@ -450,7 +766,14 @@ class DelayedView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DelayedPage:
-    """The soonest of `count` that were found when `looked` of `total` records were looked at."""
+    """The delayed tasks that are due soonest, from `Client.delayed`.
+
+    Attributes:
+        tasks: The tasks, soonest first.
+        count: The number of matching tasks found, which can exceed the length of `tasks`.
+        looked: The number of records scanned.
+        total: The number of records in the delay topics.
+    """
 
     tasks: tuple[DelayedView, ...]
     count: int
@@ -460,8 +783,26 @@ class DelayedPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoubtView:
-    """A key in doubt: the claim that stands, and why its check could not tell. What is known of the task is empty unless it was asked for
-    and its record stands in the parked topic."""
+    """A task in doubt: its check could not determine whether its effect happened.
+
+    `handler`, `kind`, `arguments`, `submitted_ms` and `attempts` are set only with `with_tasks=True`, and only if the
+    task's record is in the parked topic.
+
+    Attributes:
+        key: The task's key.
+        why: Why the check could not decide.
+        attempt: The attempt number of the claim that is in doubt.
+        after: The failed attempt that it retries, or 0 for a first run.
+        session: The session that holds the claim.
+        node: That session's node.
+        session_open: Whether that session is still open.
+        handler: The task's handler.
+        kind: Its `kind` option.
+        arguments: Its encoded arguments.
+        submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
+        attempts: Its failed attempts.
+        since_ms: Since when it has been in doubt, in milliseconds since the Unix epoch, or 0 if unknown.
+    """
 
     key: int
     why: str
@@ -480,7 +821,13 @@ class DoubtView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoubtsPage:
-    """By rising keys. `next`: the `after` of the next call, 0 at the end. `total`: all keys in doubt."""
+    """One page of tasks in doubt, from `Client.doubts`.
+
+    Attributes:
+        doubts: The tasks, in ascending order of key.
+        total: The number of tasks in doubt in the cluster.
+        next: The key after which the next page starts, or 0 on the last page.
+    """
 
     doubts: tuple[DoubtView, ...]
     total: int
@@ -489,7 +836,12 @@ class DoubtsPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResolvedView:
-    """`error`: why nothing was decided about this key, "" if it was."""
+    """The result of `Client.resolve_doubts` for one task.
+
+    Attributes:
+        key: The task's key.
+        error: Why the decision was not applied, or empty if it was.
+    """
 
     key: int
     error: str = ""
@@ -497,8 +849,19 @@ class ResolvedView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OvertakenView:
-    """A possible double effect: `session` marked `attempt` (0: a run without a claim) when `by_session` had the key by its own attempt, or
-    had marked it. `outcome`: of the key now, "" if it is not executed. Nodes are "" when they are not known any more."""
+    """A possible double effect: a run was reported as finished after its task had been claimed again.
+
+    Attributes:
+        key: The task's key.
+        session: The session that reported late.
+        node: That session's node, or empty if no longer known.
+        attempt: The attempt that it reported, or 0 for a run without a claim.
+        by_session: The session that held or had finished the task by then.
+        by_node: That session's node, or empty if no longer known.
+        by_attempt: That session's attempt.
+        at_ms: The time of the late report, in milliseconds since the Unix epoch.
+        outcome: The task's current outcome, or empty if it has not finished.
+    """
 
     key: int
     session: int
@@ -513,7 +876,12 @@ class OvertakenView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OvertakenPage:
-    """The newest 1,000, the newest first, of `total` that there ever were."""
+    """The most recent possible double effects, from `Client.overtaken`.
+
+    Attributes:
+        overtaken: At most 1,000 entries, newest first.
+        total: The number ever recorded.
+    """
 
     overtaken: tuple[OvertakenView, ...]
     total: int
@@ -521,10 +889,25 @@ class OvertakenPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduleView(Schedule):
-    """`coming`: the next fire times, ISO 8601 in its zone, without jitter. `fired`: how often, by time and by hand; `waiting`: how many of
-    these are not stored yet. `last_key`, `last_ms`: of the newest that is, 0 if there is none. `skipped`: why fire times were skipped last,
-    "misfire", "overlap" or "full" (too many wait), those from `skipped_from_ms` on and before `skipped_before_ms`. `who` changed it last.
-    `error`: why the asked node cannot tell its fire times."""
+    """A schedule and its current state, from `client.schedules.list`.
+
+    It also has the fields of the schedule's definition: `name`, `handler`, the encoded `arguments`, and the options of
+    `ScheduleCalls.add`, with times in milliseconds (`every_ms`, `at_ms`, `jitter_ms` and `expires_ms`).
+
+    Attributes:
+        is_paused: Whether the schedule is paused.
+        who: Who last changed it.
+        changed_ms: When it was last changed, in milliseconds since the Unix epoch.
+        coming: The next fire times, without jitter, as ISO 8601 in the schedule's time zone.
+        fired: How many times it has fired, including manual runs.
+        waiting: How many of those firings have not been stored as tasks yet.
+        last_key: The key of the most recent stored task, or 0.
+        last_ms: That task's fire time, in milliseconds since the Unix epoch, or 0.
+        skipped: Why fire times were last skipped: `"misfire"`, `"overlap"`, `"full"` (too many were waiting), or empty.
+        skipped_from_ms: The start of the skipped period, inclusive.
+        skipped_before_ms: The end of the skipped period, exclusive.
+        error: Why the responding node cannot compute the fire times, or empty.
+    """
 
     is_paused: bool
     who: str
@@ -542,7 +925,12 @@ class ScheduleView(Schedule):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchedulesPage:
-    """By name. `next`: from where the next page goes on, "" when this is the last."""
+    """One page of schedules.
+
+    Attributes:
+        schedules: The schedules, sorted by name.
+        next: The name after which the next page starts, or empty on the last page.
+    """
 
     schedules: tuple[ScheduleView, ...]
     next: str = ""

@@ -1,4 +1,7 @@
-"""Tasks that are committed with your data: docs/use/outbox.md. In Django, `"quorate.outbox"` is the app to install."""
+"""The transactional outbox: submit tasks atomically with your own database changes.
+
+In Django, add `"quorate.outbox"` to `INSTALLED_APPS`. See docs/use/outbox.md.
+"""
 
 from quorate.cluster.outbox.outbox import Outbox
 from quorate.cluster.outbox.outbox_table import OutboxRow
