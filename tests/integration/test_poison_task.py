@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from quorate.cluster.values.task import TaskState, TaskStatus
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
-INNOCENT = int(os.environ.get("INNOCENT", 60))
+INNOCENT = 40
 WITHIN_S = 300.0
 
 

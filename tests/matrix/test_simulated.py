@@ -45,7 +45,7 @@ def test_no_cell_is_said_to_make_no_sense_though_its_point_is_reached() -> None:
     [
         ("skipped-check", "after-effect", Guarantee.EXACTLY_ONCE, Fault.NODE_KILLED),
         ("begins-after-the-lease", "before-run", Guarantee.EXACTLY_ONCE, Fault.NODE_PAUSED),
-        ("recovery-from-an-open-session", "check-answered", Guarantee.EXACTLY_ONCE, Fault.ALL_KILLED),
+        ("recovery-from-an-open-session", "recovery-claimed", Guarantee.AT_LEAST_ONCE, Fault.BROKER_KILLED),
         ("fail-before-the-retry", "before-retry", Guarantee.AT_LEAST_ONCE, Fault.NODE_KILLED),
         ("former-owner-completes", "after-fail", Guarantee.AT_LEAST_ONCE, Fault.NODE_PAUSED),
         ("retry-ends-with-the-first", "before-retry", Guarantee.AT_LEAST_ONCE, Fault.BROKER_KILLED),

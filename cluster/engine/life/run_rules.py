@@ -108,7 +108,9 @@ class RunRules:
         if not task.lost_attempts or task.is_unwanted:
             steps.run(task)
         elif record.is_suspect and record.deaths + 1 >= record.terms.deaths_max:
-            steps.store_dead(task, f"its node died {record.deaths + 1} times, at last while the task ran in isolation")
+            steps.store_dead(
+                task, f"its node died {record.deaths + 1} times, the last time while the task ran in isolation"
+            )
         elif record.is_suspect:
             steps.store_retry(task, 0.0, "its node died while it ran in isolation", rule=None, deaths=record.deaths + 1)
         elif record.deaths + task.lost_attempts >= SUSPECT_DEATHS:
