@@ -31,5 +31,5 @@ def api_access(token: str, ca: str | Path, certificate: str | Path) -> Access | 
     try:
         access.client()
     except ExecutorError as error:
-        raise SettingsError(f"the API cannot be called: {error}") from None
+        raise SettingsError(f"cannot use the API credentials: {error}") from None
     return access

@@ -107,7 +107,8 @@ class GroupFollower:
         waited_s = self.now() - began
         if waited_s >= timeout_s:
             raise WaitTimeout(
-                f"{left} of {len(self._keys)} tasks not executed within {timeout_s:g} s: wait again, or look at their status"
+                f"{left} of {len(self._keys)} tasks did not finish within {timeout_s:g} s: wait again, or check "
+                "their status"
             )
         pause_s = min(max(waited_s * LOOK_SHARE, LOOK_MIN_S), LOOK_MAX_S)
         yield Pause(pause_s=min(pause_s, timeout_s - waited_s))
@@ -134,15 +135,19 @@ class GroupFollower:
                 except (ResultGone, WaitTimeout) as error:
                     return Ended(key=key, state=state, error=error)
             case TaskState.DONE if status.result is not None and (why := lost_value(status.result)) is not None:
-                return Ended(key=key, state=state, error=ResultGone(f"there is no value: {why}"))
+                return Ended(
+                    key=key,
+                    state=state,
+                    error=ResultGone(f"task {key} succeeded, but its result is not available: {why}"),
+                )
             case TaskState.DONE:
                 return Ended(key=key, state=state, result=status.result)
             case TaskState.CANCELLED:
                 return Ended(key=key, state=state, error=WasCancelled(f"task {key} was cancelled"))
             case TaskState.EXPIRED:
-                return Ended(key=key, state=state, error=TaskDead(f"task {key} expired before it began"))
+                return Ended(key=key, state=state, error=TaskDead(f"task {key} expired before it could start"))
             case _:
-                error_text = status.error or f"task {key} failed for good"
+                error_text = status.error or f"task {key} failed permanently"
                 return Ended(key=key, state=state, error=TaskDead(error_text, status.error_classes))
 
 

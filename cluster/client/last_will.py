@@ -29,9 +29,9 @@ def main(words: Sequence[str]) -> int:
                 why = str(error)
                 time.sleep(AGAIN_S)
             else:
-                print(f"the session {session} of {node} was closed: its process has died", file=sys.stderr)
+                print(f"closed session {session} of {node} because its process died", file=sys.stderr)
                 return 0
-    print(f"the session {session} of {node} ends with its lease: {why}", file=sys.stderr)
+    print(f"could not close session {session} of {node}, so it will end when its lease expires: {why}", file=sys.stderr)
     return 1
 
 

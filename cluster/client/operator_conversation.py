@@ -115,7 +115,7 @@ class OperatorConversation(Conversation):
         """Of the node that keeps it, or None. Raises `Unavailable` when no node answers."""
         answers: list[OutputView | None] = yield from self.ask_each("Output", key=key)
         if not answers:
-            raise Unavailable("no node answers: check the addresses, or ask later")
+            raise Unavailable("no node is available: check the addresses, or try again later")
         return next(filter(None, answers), None)
 
     def resolve_doubts(

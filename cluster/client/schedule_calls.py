@@ -205,7 +205,10 @@ class ScheduleCalls(_Calls[Handle]):
 
         Args:
             name: The schedule's name.
-            who: The name to record for the change. The default is `user@host`.
+            who: Not recorded, because the schedule no longer exists.
+
+        Raises:
+            Refused: There is no such schedule.
         """
         self._change("remove", name, who)
 
@@ -273,5 +276,5 @@ class AsyncScheduleCalls(_Calls[Handle]):
 def _whole_ms(value_s: float, what: str) -> int:
     """Raises `Refused` for what is no duration."""
     if not 0 <= value_s < 1e11:
-        raise Refused(f"{what} is {value_s!r}: use seconds")
+        raise Refused(f"{what} is {value_s!r}: expected a non-negative number of seconds")
     return round(value_s * 1000)

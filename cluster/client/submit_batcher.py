@@ -98,7 +98,7 @@ class SubmitBatcher:
         with self._lock:  # `mine` is the last that waits: it came to an empty line, or was appointed
             batch, self._waiting = self._waiting[-GATHERED_TASKS_MAX:], self._waiting[:-GATHERED_TASKS_MAX]
         cut_short = Submitted(
-            key=0, error="the call that carried this task was cut short: submit again", code="unavailable"
+            key=0, error="the request that contained this task was interrupted: submit again", code="unavailable"
         )
         answers: Sequence[Submitted] = [cut_short] * len(batch)
         try:
@@ -181,7 +181,7 @@ def _note_keys(batch: Sequence[_Caller | _AsyncCaller], keys: Sequence[int]) -> 
 
 
 def _too_late(key: int) -> Submitted:
-    stored = "it may be stored" if key else "it was not sent"
+    stored = "the task may have been stored" if key else "the task was not sent"
     return Submitted(key=key, error=f"no node answered in time: {stored}", code="unavailable")
 
 
@@ -189,4 +189,4 @@ def answer_of_error(error: Exception) -> Submitted:
     """`submit_tasks` tells of full lanes in its answers. What is no error of ours comes from a value that cannot be sent."""
     if isinstance(error, QuorateError):
         return Submitted(key=0, error=str(error), code="invalid" if isinstance(error, Refused) else "unavailable")
-    return Submitted(key=0, error=f"one of the tasks of this call cannot be sent: {error!r}", code="invalid")
+    return Submitted(key=0, error=f"a task in this request cannot be encoded: {error!r}", code="invalid")

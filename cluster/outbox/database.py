@@ -23,8 +23,8 @@ CONNECT_S = 5
 SILENT_MS = 30_000  # a dead network is noticed after so long, also in the middle of a statement
 _BOUND = re.compile(r":(\w+)")
 _ASYNCHRONOUS = (
-    "{} is asynchronous: with SQLAlchemy write `await session.run_sync(outbox.submit, ..)`, "
-    "with others submit through a blocking connection"
+    "{} is asynchronous: with SQLAlchemy, use `await session.run_sync(outbox.submit, ...)`; "
+    "with other drivers, use a blocking connection"
 )
 
 
@@ -54,8 +54,8 @@ def database_of(connection: Any) -> Database:
     if callable(getattr(connection, "cursor", None)) and callable(getattr(connection, "commit", None)):
         return _DbApi(connection)
     raise Refused(
-        f"{kind} is no database connection: give one of sqlite3 or psycopg, a Session or Connection of SQLAlchemy, "
-        "or django.db.connection"
+        f"{kind} is not a supported database connection: pass a sqlite3 or psycopg connection, a SQLAlchemy "
+        "Session or Connection, or django.db.connection"
     )
 
 
@@ -72,21 +72,25 @@ def connector(url: str) -> Callable[[], Any]:
             try:
                 import psycopg
             except ImportError:
-                raise SettingsError("PostgreSQL needs its driver: pip install 'psycopg[binary]'") from None
+                raise SettingsError("the PostgreSQL driver is missing: pip install 'psycopg[binary]'") from None
             # Nothing is prepared: a pooler as PgBouncer may give the next transaction another connection
             return lambda: psycopg.connect(
                 f"postgresql://{place}", connect_timeout=CONNECT_S, tcp_user_timeout=SILENT_MS, prepare_threshold=None
             )
         case _:
             shown = f"{scheme[:20]}://.." if colon else repr(url[:20])  # the rest may hold a password
-            raise SettingsError(f"{shown} is no database: write sqlite:///shop.db or postgresql://user@host/shop")
+            raise SettingsError(
+                f"{shown} is not a supported database URL: use sqlite:///shop.db or postgresql://user@host/shop"
+            )
 
 
 def what_failed(error: Exception, table: str) -> str:
     """For people, on one line."""
     text = str(error).strip().partition("\n")[0]
     is_missing = table in text and ("no such table" in text or "does not exist" in text)
-    hint = "; create it by outbox.create_table(connection), in Django by `manage.py migrate`" if is_missing else ""
+    hint = (
+        "; create it with outbox.create_table(connection), or in Django with `manage.py migrate`" if is_missing else ""
+    )
     return f"{type(error).__name__}: {text}{hint}"
 
 

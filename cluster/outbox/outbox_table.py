@@ -44,7 +44,7 @@ class OutboxTable:
 
     def __init__(self, name: str = TABLE) -> None:
         if not _NAME.match(name):
-            raise SettingsError(f"{name!r} is no plain table name: use letters, digits and underscores")
+            raise SettingsError(f"{name!r} is not a valid table name: use letters, digits and underscores")
         self.name = name
         self.create = (
             f"CREATE TABLE IF NOT EXISTS {name} (\n"
@@ -156,7 +156,7 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | Kept:
         return Kept(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
     expires_ms = options.pop("expires_ms", 0)
     if row.format > FORMAT or options.keys() - _DEFAULTS.keys() - {"at_ms", "unsure"}:
-        return Kept(int(now_ms) + NEWER_MS, row.refusals, "written by a later release: update the relay")
+        return Kept(int(now_ms) + NEWER_MS, row.refusals, "written by a newer version: upgrade the relay")
     if expires_ms:  # submitted also when its time is over: the cluster then knows, and tells, that it expired
         left_ms = expires_ms - max(now_ms, options.get("at_ms", 0))
         options["expires_s"] = max(left_ms, 0.001) / 1000

@@ -117,7 +117,7 @@ class Relay:
         _close(database)
 
     def _failed(self, error: BaseException) -> None:
-        _log.critical("outbox: the relay has ended, and nothing is submitted any more: %r", error)
+        _log.critical("outbox: the relay has crashed, and no tasks are submitted until it is restarted: %r", error)
 
     def _round(self, database: Database) -> float:
         """-> how long to wait for the next."""
@@ -200,7 +200,7 @@ class Relay:
         if refused:
             first = refused[0]
             _log.warning(
-                "outbox: %d tasks were refused, first %s (key %s): %s; `quorate outbox list` shows them",
+                "outbox: %d tasks were refused, the first for %s (key %s): %s; see `quorate outbox list`",
                 len(refused),
                 first.handler,
                 first.task_key,
@@ -217,12 +217,12 @@ class _Trouble:
 
     def is_there(self, why: str) -> None:
         if self._seen_s is None:
-            _log.warning("outbox: tasks wait for %s, and are tried again: %s", self._subject, why)
+            _log.warning("outbox: tasks are waiting for %s; retrying: %s", self._subject, why)
         self._seen_s = time.monotonic()
 
     def may_be_over(self) -> None:
         if self._seen_s is not None and time.monotonic() - self._seen_s > QUIET_S:
-            _log.warning("outbox: tasks no longer wait for %s", self._subject)
+            _log.warning("outbox: tasks are no longer waiting for %s", self._subject)
             self._seen_s = None
 
 

@@ -15,6 +15,7 @@ REFUSED_CODES = {
     grpc.StatusCode.UNAUTHENTICATED,
     grpc.StatusCode.PERMISSION_DENIED,
 }
+NO_CONNECTION = ("failed to connect", "connections to all backends")  # gRPC's own wording, as opposed to a node's
 
 
 def error_of(address: str, error: Any) -> QuorateError:
@@ -26,12 +27,12 @@ def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after_s is not None:
         return Exhausted(details, retry_after_s=retry_after_s)
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        return Refused(f"{address} runs a version that does not know this call: update it, or ask another node")
+        return Refused(f"{address} runs a version that does not support this call: upgrade it, or use another node")
     if code in REFUSED_CODES:
         return Refused(details)
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return Unavailable(f"{address} did not answer in time")
-    if code is grpc.StatusCode.UNAVAILABLE and "connect" in details:
+    if code is grpc.StatusCode.UNAVAILABLE and any(words in details for words in NO_CONNECTION):
         return NobodyThere(f"{address} does not accept connections")
     return Unavailable(f"{address}: {details}")
 

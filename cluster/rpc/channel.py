@@ -53,7 +53,7 @@ class _Shown:
         try:
             return self._access.client()
         except ExecutorError as error:
-            raise Unavailable(f"the API cannot be called: {error}") from None
+            raise Unavailable(f"cannot use the API credentials: {error}") from None
 
     def is_renewed(self) -> bool:
         """Since this was last asked."""

@@ -28,12 +28,12 @@ def encode_runs(keys: Iterable[int]) -> list[int]:
 def decode_runs(runs: Sequence[int], *, keys_max: int = COUNT_KEYS_MAX) -> list[range]:
     """Raises `ValueError` with a sentence."""
     if len(runs) % 2 or min(runs[1::2], default=0) < 1 or min(runs[2::2], default=1) < 1:
-        raise ValueError("these are no runs of keys: expected distance, count, distance, count ..")
+        raise ValueError("malformed runs of keys: expected distance, count, distance, count, ...")
     if sum(runs[1::2]) > keys_max:
-        raise ValueError(f"{sum(runs[1::2])} keys in one call: ask for {keys_max} at most")
+        raise ValueError(f"too many keys in one call ({sum(runs[1::2])}): send at most {keys_max}")
     found = list(_ranges(runs))
     if runs[0] < 1 or found[-1].stop > KEY_MAX:
-        raise ValueError("keys are positive 63-bit numbers")
+        raise ValueError("keys must be positive 63-bit integers")
     return found
 
 

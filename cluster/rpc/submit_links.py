@@ -271,7 +271,7 @@ def _answer(address: str, frame: Frame) -> pb.SubmitResponse:
 
 def _check_greeting(frame: Frame, proof: bytes) -> None:
     if not hmac.compare_digest(frame.message, proof):
-        raise ValueError("somebody else listens there")
+        raise ValueError("a different process is listening on the submit port")
 
 
 def _check_welcome(frame: Frame) -> None:

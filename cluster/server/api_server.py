@@ -58,8 +58,8 @@ class ApiServer:
         if port == 0:
             self._threads.shutdown(wait=False)
             raise SettingsError(
-                f"--api {self._address} cannot be bound: the port is in use or the host is not this machine's; "
-                "give another --api"
+                f"--api {self._address} cannot be bound: the port is in use or the host is not a local address; "
+                "choose another --api"
             )
         if self._submits is not None:
             self._servicer.submit_port = self._submits.start()

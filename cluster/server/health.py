@@ -18,7 +18,7 @@ def health_service(is_ready: Callable[[], bool]) -> grpc.GenericRpcHandler[bytes
 
     def check(request: bytes, context: grpc.ServicerContext) -> bytes:
         if request[2:] not in (b"", OWN.encode()):  # HealthCheckRequest: field 1, a text with its length before it
-            context.abort(grpc.StatusCode.NOT_FOUND, f"there is {OWN}")
+            context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service: use {OWN} or an empty name")
         return SERVING if is_ready() else NOT_SERVING
 
     handler = grpc.unary_unary_rpc_method_handler(check)  # bytes go in and out as they are

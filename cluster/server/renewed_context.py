@@ -24,7 +24,7 @@ class RenewedContext:
             if seen != self._seen:
                 self._seen, self._context = seen, self._made()
         except (OSError, ssl.SSLError) as error:
-            _log.warning("certificate_not_renewed: %s; the old one stays in force", error)
+            _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
         return self._context
 
     def _made(self) -> ssl.SSLContext:

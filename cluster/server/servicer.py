@@ -55,7 +55,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
 
     def Reserve(self, request: pb.ReserveRequest, context: grpc.ServicerContext) -> pb.ReserveResponse:
         if not 1 <= request.count <= wire.KEYS_MAX:
-            refuse(context, f"{request.count} keys asked for: reserve 1 to {wire.KEYS_MAX} a call")
+            refuse(context, f"cannot reserve {request.count} keys: request 1 to {wire.KEYS_MAX} per call")
         keys = answer(context, lambda: self._api.reserve(request.count, timeout_s=left_s(context)))
         return pb.ReserveResponse(first=keys.start, count=len(keys))
 
@@ -102,7 +102,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
             return
         self._await_majority(left_s(context))
         if not context.is_active():
-            raise Unavailable("nothing was changed: the caller has left")
+            raise Unavailable("nothing was changed: the client disconnected")
 
 
 @cache

@@ -58,10 +58,11 @@ class SubmitServer:
             listener = socket.create_server(place[:2], family=family)
         except OSError as error:
             if int(port) == 0:
-                _log.warning("no_submit_port host=%s why=%s: clients submit by gRPC", host, error.strerror)
+                _log.warning("no_submit_port host=%s why=%s: clients will submit over gRPC", host, error.strerror)
                 return None
             raise SettingsError(
-                f"--submit-port: {self._address} cannot be bound: {error.strerror}; give another port, 0 for any, or -1 for none"
+                f"--submit-port: {self._address} cannot be bound: {error.strerror}; choose another port, 0 for any "
+                "free port, or -1 to disable it"
             ) from None
         self._listener = listener
         threading.Thread(target=self._accept, args=(listener,), name="submit-port", daemon=True).start()
@@ -128,7 +129,7 @@ class SubmitServer:
                 request = pb.SubmitRequest.FromString(frame.message)
                 answer = Frame(OK, 0, self._submit(request, call).SerializeToString())
             except DecodeError as error:
-                answer = _refused(grpc.StatusCode.INVALID_ARGUMENT, f"this is no submit: {error}")
+                answer = _refused(grpc.StatusCode.INVALID_ARGUMENT, f"malformed submit request: {error}")
             except _Aborted:
                 answer = _refused(call.code, call.details, call.retry_after_s)
             link.sendall(answer.encode())

@@ -66,10 +66,10 @@ def read_callers(text: str, where: str) -> tuple[Caller, ...]:
         role, name, token = words
         if len(token) < TOKEN_CHARS_MIN or not token.isascii():
             raise SettingsError(
-                f"{where}, line {number}: the token of {name} is too short: take {TOKEN_CHARS_MIN} or more plain characters, as "
-                f"`openssl rand -hex 32` makes them"
+                f"{where}, line {number}: the token of {name} is too short: use {TOKEN_CHARS_MIN} or more plain "
+                "characters, for example from `openssl rand -hex 32`"
             )
         callers.append(Caller(name, roles[role.lower()], token))
     if not callers:
-        raise SettingsError(f"{where} has no token: nobody could call this node")
+        raise SettingsError(f"{where} has no token, so no client could call this node: add a line ROLE NAME TOKEN")
     return tuple(callers)

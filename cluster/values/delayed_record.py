@@ -36,10 +36,10 @@ def encode_delayed(delayed: Delayed) -> bytes:
 def decode_delayed(value: bytes | None) -> Delayed:
     """Raises `RecordError` for anything that is no delayed task of a version that this node knows."""
     if value is None or value[:2] != MAGIC or len(value) < 4:
-        raise RecordError("the record is no delayed task (magic bytes missing)")
+        raise RecordError("the record is not a delayed task (magic bytes missing)")
     if value[2] not in KNOWN:
         raise RecordError(
-            f"the delayed record has version {value[2]}, this node reads up to version {VERSION}: update this node"
+            f"the delayed record has version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
         )
     try:
         fields = msgpack.unpackb(value[3:])

@@ -147,7 +147,7 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
 def decode_block(value: bytes) -> HistoryBlock:
     """Its index is read, its columns stay packed. Raises `RecordError`."""
     if value[:2] != MAGIC:
-        raise RecordError("the record is no history of Quorate (magic bytes missing)")
+        raise RecordError("the record is not a Quorate history record (magic bytes missing)")
     if value[2:3] != HEAD[2:]:
         raise RecordError(f"the record has history version {value[2:3].hex()}, this node reads version {VERSION}")
     try:

@@ -49,7 +49,7 @@ class KafkaAccess:
         if self.protocol.startswith("SASL"):
             name = self.get("sasl.username") or self.get("sasl.oauthbearer.client.id")
             return f"the user {name!r}" if name else "this node's token"
-        return "this node's certificate" if self.protocol == "SSL" else "a user without a name"
+        return "this node's certificate" if self.protocol == "SSL" else "an anonymous user"
 
     def without_secrets(self, text: str) -> str:
         for name, value in self.properties:

@@ -12,14 +12,15 @@ from quorate.cluster.values.task import TASK_OPTIONS
 
 OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}
 APART = {"tenant"}  # version 0.1 had no such option: among the arguments of a call it is one of them
-_OF_THE_HANDLER = "that is said of the handler: @handler({}=..)"
+_OF_THE_HANDLER = "it is an option of the handler: use @handler({}=...)"
 ELSEWHERE = {
     "countdown": "did you mean 'delay_s'?",
     "delay": "did you mean 'delay_s'?",
     "eta": "did you mean 'at'?",
     "expires": "did you mean 'expires_s'?",
-    "priority": "it is an option of the task: client.options(priority=..).submit(..)",
-    "queue": "there are no queues to choose, lanes are measured; for what is urgent use client.options(priority=..).submit(..)",
+    "priority": "it is a task option: use client.options(priority=...).submit(...)",
+    "queue": "there are no named queues, because lanes are assigned automatically; for urgent tasks use "
+    "client.options(priority=...).submit(...)",
     "retry": _OF_THE_HANDLER.format("retry"),
     "retries": _OF_THE_HANDLER.format("retry"),
     "timeout": _OF_THE_HANDLER.format("timeout_s"),

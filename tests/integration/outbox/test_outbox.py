@@ -118,7 +118,7 @@ def test_a_relay_outlives_its_database(store: Store, outbox: Outbox, caplog: pyt
             store.order(connection, outbox, 1)
             connection.commit()
             store.await_shipped([1])
-    assert caplog.text.count("tasks wait for the database") == 1
+    assert caplog.text.count("tasks are waiting for the database") == 1
 
 
 def test_the_command_relays_until_it_is_told_to_end(store: Store, outbox: Outbox, api: str) -> None:
@@ -183,7 +183,7 @@ def test_what_can_only_be_a_mistake_is_refused_in_words(store: Store, outbox: Ou
             outbox.options(priority="hgih").submit(connection, "tick")
         with pytest.raises(Refused, match="cannot be sent"):
             outbox.submit(connection, "tick", object())
-        with pytest.raises(Refused, match="no database connection"):
+        with pytest.raises(Refused, match="not a supported database connection"):
             outbox.submit(store.url, "tick")
     with pytest.raises(Refused, match="takes a `Client`"):
         Outbox(AsyncClient("127.0.0.1:1"))  # type: ignore[arg-type]

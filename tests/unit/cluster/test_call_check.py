@@ -14,11 +14,11 @@ SLIPS = {
     "delay": "did you mean 'delay_s'?",
     "eta": "did you mean 'at'?",
     "expires": "did you mean 'expires_s'?",
-    "priority": "client.options(priority=..)",
+    "priority": "client.options(priority=...)",
     "uniqe": "did you mean 'unique'?",
-    "retry": "@handler(retry=..)",
-    "timeout": "@handler(timeout_s=..)",
-    "queue": "client.options(priority=..)",
+    "retry": "@handler(retry=...)",
+    "timeout": "@handler(timeout_s=...)",
+    "queue": "client.options(priority=...)",
 }
 
 

@@ -41,7 +41,7 @@ def test_a_client_tries_another_node_unless_its_request_is_wrong(
     raised: type[Exception], seen: type[Exception]
 ) -> None:
     def work() -> None:
-        raise raised("the reason")
+        raise raised("a member is not connected")
 
-    with pytest.raises(seen, match="the reason"):
+    with pytest.raises(seen, match="a member is not connected"):
         answer(Context(), work)

@@ -85,11 +85,11 @@ def test_a_question_about_neighbours_is_two_numbers() -> None:
 @pytest.mark.parametrize(
     ("runs", "why"),
     [
-        ([], "no runs"),
-        ([7], "no runs"),
-        ([7, 0], "no runs"),
-        ([7, 1, 0, 1], "no runs"),
-        ([7, 6], "6 keys in one call"),
+        ([], "malformed runs"),
+        ([7], "malformed runs"),
+        ([7, 0], "malformed runs"),
+        ([7, 1, 0, 1], "malformed runs"),
+        ([7, 6], r"keys in one call \(6\)"),
         ([0, 1], "positive"),
         ([2**63 - 1, 1], "positive"),
     ],
@@ -116,7 +116,7 @@ def test_who_waits_hears_how_all_ended(node: Node) -> None:
 
 def test_who_waits_in_vain_hears_how_many_are_left(node: Node) -> None:
     node.done(1)
-    with pytest.raises(WaitTimeout, match="2 of 3 tasks not executed within 4 s"):
+    with pytest.raises(WaitTimeout, match="2 of 3 tasks did not finish within 4 s"):
         node.run(GroupFollower(node.talk, [1, 2, 3]).wait(4.0))
     assert node.now == pytest.approx(4.0)
 

@@ -59,8 +59,8 @@ def test_refused_tasks_are_discarded_and_no_others(shop: sqlite3.Connection, tmp
 @pytest.mark.parametrize(
     ("url", "said", "code"),
     [
-        ("mysql://me:secret@host/shop", "mysql://.. is no database", 2),
-        ("shop.db", "'shop.db' is no database", 2),
+        ("mysql://me:secret@host/shop", "mysql://.. is not a supported database URL", 2),
+        ("shop.db", "'shop.db' is not a supported database URL", 2),
         ("sqlite:///missing.db", "unable to open database file", 3),
         ("sqlite:///empty.db", "outbox.create_table(connection)", 3),
     ],

@@ -76,7 +76,7 @@ def test_a_row_of_a_later_release_waits_for_its_relay(changed: dict[str, Any]) -
     found = task_of(row(new_task("ship", [1]), **changed), NOW_MS)
     assert isinstance(found, Kept)
     assert found.try_ms is not None
-    assert "update the relay" in found.error
+    assert "upgrade the relay" in found.error
 
 
 @pytest.mark.parametrize("options", ["{", "[]", '{"expires_ms": "soon"}'])
@@ -105,7 +105,7 @@ def test_a_round_reads_no_more_than_a_relay_should_hold() -> None:
 
 @pytest.mark.parametrize("name", ["", "a b", "a;DROP TABLE b", "a.b.c", "1a", "a\n", 'a"'])
 def test_a_table_has_a_plain_name(name: str) -> None:
-    with pytest.raises(SettingsError, match="no plain table name"):
+    with pytest.raises(SettingsError, match="not a valid table name"):
         OutboxTable(name)
     assert OutboxTable("shop.outbox").name == "shop.outbox"
 

@@ -187,7 +187,7 @@ def test_a_caller_whose_time_is_over_leaves_with_the_key_that_may_be_stored(wire
     callers.submit(2)  # never sent: another call is on the wire all the while
     callers.threads[1].join(WITHIN_S)
     assert callers.answers[2] == Submitted(
-        key=2, error="no node answered in time: it may be stored", code="unavailable"
+        key=2, error="no node answered in time: the task may have been stored", code="unavailable"
     )
     wire.may_end.release()
     callers.join()

@@ -186,7 +186,7 @@ def test_it_listens_where_the_api_does(options: dict[str, Any], place: object) -
 
 def test_a_port_that_cannot_be_had_ends_the_start_only_if_it_was_asked_for(node: Node) -> None:
     assert SubmitServer(node.submit, "192.0.2.1:0", 0, Guard()).start() is None
-    with pytest.raises(SettingsError, match=r"--submit-port: 192.0.2.1:7102 .* -1 for none"):
+    with pytest.raises(SettingsError, match=r"--submit-port: 192.0.2.1:7102 .* -1 to disable it"):
         SubmitServer(node.submit, "192.0.2.1:7102", 7102, Guard()).start()
 
 

@@ -15,14 +15,14 @@ from quorate.cluster.values.errors import SettingsError
 
 
 class Command(BaseCommand):  # type: ignore[misc]
-    help = "Submits the tasks that this project committed to its outbox, until SIGTERM or Ctrl-C."
+    help = "Run the outbox relay: submit this project's committed tasks until SIGTERM or Ctrl-C."
 
     def add_arguments(self, parser: CommandParser) -> None:
         known = getattr(settings, "QUORATE_API", "") or os.environ.get("QUORATE_API", "")
         parser.add_argument(
             "--api", default=known, help="API addresses of nodes; default: settings.QUORATE_API, or $QUORATE_API."
         )
-        parser.add_argument("--database", default=DEFAULT_DB_ALIAS, help="Its name in DATABASES.")
+        parser.add_argument("--database", default=DEFAULT_DB_ALIAS, help="The database's alias in DATABASES.")
 
     def handle(self, *args: Any, api: str, database: str, **options: Any) -> None:
         def connect() -> Any:
@@ -31,11 +31,11 @@ class Command(BaseCommand):  # type: ignore[misc]
             return connection
 
         if database not in connections:
-            raise CommandError(f"--database {database}: DATABASES has {', '.join(connections)}")
+            raise CommandError(f"--database {database} is not in DATABASES: use one of {', '.join(connections)}")
         try:
             client = Client(api)
         except SettingsError as error:
             raise CommandError(str(error)) from None
         with client:
-            self.stdout.write(f"tasks in the outbox of {database!r} are submitted")
+            self.stdout.write(f"relaying tasks from the outbox of database {database!r}")
             Outbox(client).relay(connect).run()
