@@ -42,7 +42,7 @@ def quorate(*words: object) -> Any:
 class Year:
     def __init__(self, folder: Path, kafka: str, prefix: str) -> None:
         self._folder, self.kafka = folder, ["--kafka", kafka, "--prefix", prefix]
-        self._released = unpack_release(folder / "released")
+        self._released = unpack_release("0.1", folder / "released")
         self.tls, self._effects = folder / "tls", folder / "effects"
         self._effects.mkdir()
         quorate("certs", "ca", "--dir", self.tls)

@@ -1,4 +1,4 @@
-"""A cluster of release 0.1 becomes one of today, node by node and partly back, while it works: no submit fails, and each task runs once."""
+"""A rolling upgrade from each release, and a partial rollback, under load: no submit fails, and each task runs once."""
 
 from __future__ import annotations
 
@@ -20,9 +20,14 @@ SUBMIT_EVERY_S = 0.02
 HANDLERS = ("at_least_once", "exactly_once", "at_most_once")
 
 
+@pytest.fixture(params=["0.1", "0.2"])
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
 @pytest.fixture
-def members(kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[list[VersionedNode]]:
-    released = unpack_release(tmp_path / "released")
+def members(release: str, kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[list[VersionedNode]]:
+    released = unpack_release(release, tmp_path / "released")
     addresses = free_addresses(6)
     options = ["--peers", ",".join(addresses[:3]), "--kafka", kafka, "--prefix", topic_prefix]
     made = [
@@ -41,12 +46,12 @@ def await_ready(client: Client, versions: dict[str, str]) -> None:
         time.sleep(0.1)
 
 
-def test_node_by_node_and_back(members: list[VersionedNode], tmp_path: Path) -> None:
+def test_node_by_node_and_back(release: str, members: list[VersionedNode], tmp_path: Path) -> None:
     effects = tmp_path / "effects"
     effects.mkdir()
-    versions = dict.fromkeys(("n0", "n1", "n2"), "0.1")
+    versions = dict.fromkeys(("n0", "n1", "n2"), release)
     for member in members:
-        member.start("0.1")
+        member.start(release)
     keys: list[int] = []
     failures: list[str] = []
     is_over = threading.Event()
@@ -65,7 +70,7 @@ def test_node_by_node_and_back(members: list[VersionedNode], tmp_path: Path) -> 
         load = threading.Thread(target=submit)
         load.start()
         try:
-            for member, version in [*((each, "today") for each in members), (members[1], "0.1")]:
+            for member, version in [*((each, "today") for each in members), (members[1], release)]:
                 member.stop()
                 member.start(version)
                 versions[member.name] = version

@@ -1,4 +1,4 @@
-"""A node process that either version runs over the same directory: release 0.1 from its source, or today's."""
+"""A node process that runs a release from its source, or today's code, over the same directory."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ ROOT = Path(__file__).parents[2]
 STOP_S = 60.0
 
 
-def unpack_release(folder: Path) -> Path:
-    """-> where the source of 0.1 is."""
-    with tarfile.open(RELEASED / "0.1-source.tar.xz") as archive:
+def unpack_release(release: str, folder: Path) -> Path:
+    """Unpack the source of a release into `folder`, and return the folder."""
+    with tarfile.open(RELEASED / f"{release}-source.tar.xz") as archive:
         archive.extractall(folder, filter="data")
     return folder
 
@@ -28,7 +28,11 @@ class VersionedNode:
     def __init__(self, folder: Path, released: Path, listen: str, api: str, options: Sequence[str]) -> None:
         self.name, self.listen, self.api = folder.name, listen, api
         self.data_dir, self._log = folder, folder.with_suffix(".log")
-        self._modules = {"0.1": ("cluster.cli.main", released), "today": ("quorate.cluster.cli.main", ROOT)}
+        self._modules = {
+            "0.1": ("cluster.cli.main", released),
+            "0.2": ("quorate.cluster.cli.main", released),
+            "today": ("quorate.cluster.cli.main", ROOT),
+        }
         self._words = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
         self._words += ["--handlers", "rolling", "--workers", "1", *options]
         self._process: subprocess.Popen[bytes] | None = None
