@@ -1,8 +1,8 @@
 """Arguments and results as bytes: msgpack with extension types, and nothing that could run code.
 
 Known: None, bool, int (64 bit), float, str, bytes, list, tuple (comes back as a list), dict with str or int keys,
-aware datetime, date, Decimal, UUID, and what equals one of these. Of what a handler returns, `plain_values.py` converts more. Everything
-else is a PayloadError that names the type and the path to it.
+aware datetime (`time_zones.py` keeps its zone), date, Decimal, UUID, and what equals one of these.
+`plain_values.py` converts more types in return values. Everything else is a PayloadError that names the type and the path to it.
 
 A handler that returned what cannot be sent has had its effect. `encode_lost` stands in the place of its value, and says why there is none.
 """
@@ -10,15 +10,17 @@ A handler that returned what cannot be sent has had its effect. `encode_lost` st
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgpack
 
 from quorate.executor.errors import PayloadError, ValueLost
 from quorate.executor.plain_values import equal_value, nearest_value
+from quorate.executor.time_zones import decode_zones, encode_zones, in_zone, join_zones, split_zones, zone_name
 
 PAYLOAD_BYTES_MAX = 900_000
 DEPTH_MAX = 100
@@ -62,8 +64,9 @@ def _check(value: object, path: str, depth: int) -> None:
         raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
 
 
-def _to_ext(value: object) -> msgpack.ExtType:
+def _to_ext(zones: list[str], value: object) -> msgpack.ExtType:
     if isinstance(value, datetime):
+        zones.append(zone_name(value))
         return msgpack.ExtType(_EXT_DATETIME, value.isoformat().encode())
     if isinstance(value, Decimal):
         return msgpack.ExtType(_EXT_DECIMAL, str(value).encode())
@@ -88,6 +91,11 @@ def _from_ext(code: int, data: bytes) -> object:
     raise PayloadError(f"unknown extension type {code} in a payload; is the sender newer than this node?")
 
 
+def _from_ext_with_zone(zones: Iterator[str], code: int, data: bytes) -> object:
+    value = _from_ext(code, data)
+    return in_zone(value, next(zones, "")) if isinstance(value, datetime) else value
+
+
 def _encode(value: object, path: str, convert: Callable[[object], object]) -> bytes:
     """`convert` is asked only when the value cannot travel as it is."""
     try:
@@ -95,7 +103,9 @@ def _encode(value: object, path: str, convert: Callable[[object], object]) -> by
     except PayloadError:
         value = convert(value)
         _check(value, path, 0)
-    return _bounded(msgpack.packb(value, default=_to_ext), path)
+    zones: list[str] = []
+    data = msgpack.packb(value, default=partial(_to_ext, zones))
+    return _bounded(join_zones(data, encode_zones(zones)) if zones else data, path)
 
 
 def _bounded(data: bytes, path: str) -> bytes:
@@ -109,8 +119,10 @@ def _bounded(data: bytes, path: str) -> bytes:
 def _decode(data: bytes) -> Any:
     if len(data) > PAYLOAD_BYTES_MAX:
         raise PayloadError(f"a payload of {len(data)} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")
+    data, zones = split_zones(data)
     try:
-        return msgpack.unpackb(data, ext_hook=_from_ext, strict_map_key=False)
+        hook = partial(_from_ext_with_zone, decode_zones(zones)) if zones else _from_ext
+        return msgpack.unpackb(data, ext_hook=hook, strict_map_key=False)
     except PayloadError:
         raise
     except (ValueError, TypeError, ArithmeticError, RecursionError, msgpack.UnpackException) as error:
@@ -181,6 +193,7 @@ def call_shape(arguments: bytes) -> CallShape | None:
     """Of encoded arguments; None: they are none."""
     if arguments == _NO_ARGUMENTS:
         return _NO_SHAPE
+    arguments, _ = split_zones(arguments)
     if len(arguments) > READ_WHOLE_BYTES:
         return _long_call_shape(arguments)
     try:

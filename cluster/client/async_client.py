@@ -31,8 +31,7 @@ from quorate.cluster.client.new_tasks import (
     SharedOptions,
     TaskOptions,
     call_task,
-    handler_name,
-    new_task,
+    new_tasks,
     submitted_call,
     with_last_signature,
 )
@@ -157,7 +156,7 @@ class AsyncClient:
     async def submit_many(
         self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
     ) -> AsyncTaskGroup:
-        tasks = [new_task(handler, one, **options) for one in arguments]
+        tasks = new_tasks(handler, arguments, **options)
         return self.group([answer.key for answer in accepted(await self.submit_tasks(tasks))])
 
     def group(self, keys: Sequence[int]) -> AsyncTaskGroup:
@@ -365,7 +364,7 @@ class AsyncSubmitter:
     @overload
     async def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
     async def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle:
-        return await self._client.submit_call(call_task(handler_name(handler), args, kwargs, **self._options))
+        return await self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
     async def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> AsyncTaskGroup:
         return await self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]

@@ -29,8 +29,7 @@ from quorate.cluster.client.new_tasks import (
     SharedOptions,
     TaskOptions,
     call_task,
-    handler_name,
-    new_task,
+    new_tasks,
     submitted_call,
     with_last_signature,
 )
@@ -177,7 +176,7 @@ class Client:
     ) -> TaskGroup:
         """One task per element, sent 1000 a call. When some are refused, the error says which, and its `answers` what became of each: the
         others are stored, and `group` takes their keys."""
-        tasks = [new_task(handler, one, **options) for one in arguments]
+        tasks = new_tasks(handler, arguments, **options)
         return self.group([answer.key for answer in accepted(self.submit_tasks(tasks))])
 
     def group(self, keys: Sequence[int]) -> TaskGroup:
@@ -428,7 +427,7 @@ class Submitter:
     @overload
     def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> TaskHandle: ...
     def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> TaskHandle:
-        return self._client.submit_call(call_task(handler_name(handler), args, kwargs, **self._options))
+        return self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
     def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> TaskGroup:
         return self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
@@ -11,7 +11,7 @@ from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import APART, OPTIONS, meant_option
-from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask
+from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_LEAST_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError, encode_arguments
 from quorate.executor.handlers.declared_functions import DeclaredFunction, declared_function
@@ -20,7 +20,6 @@ from quorate.executor.handlers.parameters import takes_by_name
 Arguments = Sequence[Any] | Mapping[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 HandlerOrName = str | Callable[..., Any]
-UNIQUE_LEAST_S = 0.001  # on the wire 0 means the default
 
 
 class SharedOptions(TypedDict, total=False):
@@ -69,7 +68,21 @@ def new_task(
     if isinstance(arguments, str | bytes):
         raise Refused(f"arguments of {name!r} are {arguments[:40]!r}: give a list of them, as in [{arguments[:40]!r}]")
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
-    return call_task(name, args, kwargs, unique=unique, unique_for_s=unique_for_s, **options)
+    return call_task(handler, args, kwargs, unique=unique, unique_for_s=unique_for_s, **options)
+
+
+def new_tasks(
+    handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
+) -> list[NewTask]:
+    """Build one task for each element of `arguments`. Raises `Refused` for an option that would merge them into one task."""
+    tasks = [new_task(handler, one, **options) for one in arguments]
+    if len(tasks) > 1 and (tasks[0].unique or tasks[0].key):
+        option = "unique" if tasks[0].unique else "key"
+        raise Refused(
+            f"submit_many cannot give the same {option} to {len(tasks)} tasks, because only the first would run; "
+            "build each task with new_task and pass them to submit_tasks"
+        )
+    return tasks
 
 
 def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keywords: dict[str, Any]) -> NewTask:
@@ -80,17 +93,17 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
         unsure = tuple(name for name in keywords if meant_option(name))
         return call_task(handler, args, keywords, unsure=unsure, **options)
-    _, name, parameters = _declared(handler)
+    _, name, parameters, _ = _declared(handler)
     for one in keywords:
         if one in OPTIONS - APART and not takes_by_name(parameters, one):
             raise Refused(
                 f"{name} has no parameter {one!r}; the option is given by client.options({one}=..).submit(..)"
             )
-    return call_task(name, args, keywords)
+    return call_task(handler, args, keywords)
 
 
 def call_task(
-    handler: str,
+    handler: HandlerOrName,
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     *,
@@ -100,6 +113,9 @@ def call_task(
     **fields: Any,
 ) -> NewTask:
     """As `new_task`, for positional and keyword arguments together; the other `fields` are those of `NewTask`."""
+    module = ""
+    if not isinstance(handler, str):
+        _, handler, _, module = _declared(handler)
     if unknown := fields.keys() - OPTIONS:
         raise Refused(_no_option(min(unknown)))
     for name, value in fields.items():  # here, as single submits share a call: a wrong one must not fail the others
@@ -115,7 +131,7 @@ def call_task(
     except PayloadError as error:
         raise Refused(f"arguments of {handler!r}: {error}") from error
     at_ms = 0 if at is None else wall_ms(at)
-    task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, **fields)
+    task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
     if task.guarantee:
         parse_guarantee(task.guarantee)
     return task

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Sequence
 from dataclasses import replace
 
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, Unavailable
 from quorate.cluster.values.task import Submitted
 
+CALLER_DEPTH = 4  # frames up to the application's call of `submit`
+
 
 def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
     """Raises `Refused`, `Exhausted` or `Unavailable` when an answer is an error, naming the first; with all `answers`."""
+    for warning in {answer.warning for answer in answers if answer.warning}:
+        warnings.warn(warning, RuntimeWarning, stacklevel=CALLER_DEPTH)
     failed = [(place, answer) for place, answer in enumerate(answers) if answer.error is not None]
     if not failed:
         return answers

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from quorate.cluster.engine.load.admission import Admission, LaneBacklog, LaneLoad
 from quorate.cluster.engine.load.tenants import Tenants
-from quorate.cluster.engine.members.call_check import refuse_call
+from quorate.cluster.engine.members.call_check import other_function, refuse_call
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.producer import TaskProducer
@@ -28,7 +28,7 @@ from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.guarantees import guarantee_options
-from quorate.cluster.values.refusals import encode_new_task, refuse_key, refuse_names, refuse_options
+from quorate.cluster.values.refusals import encode_new_task, refuse_key, refuse_names, refuse_options, unique_until_ms
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
 from quorate.cluster.values.topics import DUE, PRIORITIES, delay_topic, task_topic
@@ -39,6 +39,7 @@ from quorate.executor.payload import CallShape, call_shape
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0
 _TENANT = attrgetter("tenant")
+_FUNCTION = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with so few does not wait for others to travel with
 
 
@@ -119,7 +120,7 @@ class Submits:
                 answers[place] = Submitted(key=key, error=str(error), code="too-large")
                 continue
             if task.unique:
-                until_ms = due_ms + int(task.unique_for_s * 1000)
+                until_ms = unique_until_ms(task, due_ms)
                 unique[place] = ToStore(UNIQUE_VALUE + task.unique, key, until_ms, topic, value)
                 continue
             records.append((topic, encode_key(key), value))
@@ -136,7 +137,23 @@ class Submits:
             self._store_unique(unique, answers, max(0.1, deadline - time.monotonic()))
         answered = [answer for answer in answers if answer is not None]
         self._count(tasks, answered)
-        return answered
+        return self._with_warnings(tasks, answered)
+
+    def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
+        warnings = {
+            (handler, module): warning
+            for handler, module in set(map(_FUNCTION, tasks))
+            if module and (warning := other_function(handler, module, self._modules(handler)))
+        }
+        if not warnings:
+            return answers
+        return [
+            replace(one, warning=warnings.get(_FUNCTION(task), "")) for task, one in zip(tasks, answers, strict=True)
+        ]
+
+    def _modules(self, handler: str) -> set[str]:
+        own = self._handlers.get(handler)
+        return set() if own is None else {own.module}
 
     def _count(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
         with self._lock:
@@ -258,7 +275,7 @@ class Submits:
             return tasks
         names = {name: self.new_name(name) for name in {task.handler for task in tasks}}
         return [
-            task if names[task.handler] == task.handler else replace(task, handler=names[task.handler])
+            task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
             for task in tasks
         ]
 

@@ -26,8 +26,7 @@ from quorate.cluster.client.new_tasks import (
     SharedOptions,
     TaskOptions,
     call_task,
-    handler_name,
-    new_task,
+    new_tasks,
     submitted_call,
     with_last_signature,
 )
@@ -98,7 +97,7 @@ class Outbox:
         self, connection: Any, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
     ) -> list[int] | None:
         """One task per element, all in this transaction. -> their keys, for `client.group(keys)`; None: no node gave some."""
-        return self._write(connection, [new_task(handler, one, **options) for one in arguments])
+        return self._write(connection, new_tasks(handler, arguments, **options))
 
     @property
     def table_sql(self) -> str:
@@ -183,7 +182,7 @@ class OutboxSubmitter:
     @overload
     def submit(self, connection: Any, handler: str, /, *args: Any, **kwargs: Any) -> int | None: ...
     def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> int | None:
-        task = call_task(handler_name(handler), args, kwargs, **self._options)
+        task = call_task(handler, args, kwargs, **self._options)
         return _only(self._outbox._write(connection, [task]))
 
     def submit_many(self, connection: Any, handler: HandlerOrName, arguments: Iterable[Arguments]) -> list[int] | None:

@@ -1,7 +1,7 @@
 """Values as protobuf messages and back, where both have the same fields: what `views.py` says, the .proto says by the same names.
 
 So a field that is added to both needs no line here, and one that is added to one of them fails a test. Tasks and their answers, which go
-by the hundred thousand, are turned by hand in `wire.py`.
+by the hundred thousand, are turned by hand in `wire.py`. The time zones of `arguments` have a message field of their own, `zones`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ from dataclasses import fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+
+from quorate.executor.time_zones import join_zones, split_zones
 
 Value = TypeVar("Value")
 Message = TypeVar("Message")
@@ -25,7 +27,9 @@ def fill(message: Message, value: Any) -> Message:
         name, one = field.name, getattr(value, field.name)
         if one is None:
             continue
-        if isinstance(one, dict):
+        if name == "arguments":
+            told.arguments, told.zones = split_zones(one)
+        elif isinstance(one, dict):
             getattr(told, name).update(one)
         elif isinstance(one, tuple):
             add_all(getattr(told, name), one)
@@ -46,10 +50,14 @@ def add_all(repeated: Any, values: Sequence[Any]) -> None:
 def read(kind: type[Value], message: Any) -> Value:
     return kind(
         **{
-            name: None if is_optional and not message.HasField(name) else turn(getattr(message, name))
+            name: None if is_optional and not message.HasField(name) else turn(_field(message, name))
             for name, is_optional, turn in _plan(kind)  # type: ignore[arg-type]  # every class is hashable
         }
     )
+
+
+def _field(message: Any, name: str) -> Any:
+    return join_zones(message.arguments, message.zones) if name == "arguments" else getattr(message, name)
 
 
 @cache

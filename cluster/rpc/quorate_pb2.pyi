@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class NewTask(_message.Message):
-    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace")
+    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -23,6 +23,8 @@ class NewTask(_message.Message):
     UNSURE_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
     TRACE_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
+    MODULE_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     arguments: bytes
@@ -38,7 +40,9 @@ class NewTask(_message.Message):
     unsure: _containers.RepeatedScalarFieldContainer[str]
     tenant: str
     trace: str
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ...) -> None: ...
+    zones: bytes
+    module: str
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("tasks",)
@@ -47,18 +51,20 @@ class SubmitRequest(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[NewTask, _Mapping]]] = ...) -> None: ...
 
 class Submitted(_message.Message):
-    __slots__ = ("key", "code", "error", "retry_after_s", "was_bound")
+    __slots__ = ("key", "code", "error", "retry_after_s", "was_bound", "warning")
     KEY_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_S_FIELD_NUMBER: _ClassVar[int]
     WAS_BOUND_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     key: int
     code: str
     error: str
     retry_after_s: float
     was_bound: bool
-    def __init__(self, key: _Optional[int] = ..., code: _Optional[str] = ..., error: _Optional[str] = ..., retry_after_s: _Optional[float] = ..., was_bound: _Optional[bool] = ...) -> None: ...
+    warning: str
+    def __init__(self, key: _Optional[int] = ..., code: _Optional[str] = ..., error: _Optional[str] = ..., retry_after_s: _Optional[float] = ..., was_bound: _Optional[bool] = ..., warning: _Optional[str] = ...) -> None: ...
 
 class SubmitResponse(_message.Message):
     __slots__ = ("tasks", "submit_port")
@@ -109,10 +115,11 @@ class Progress(_message.Message):
     def __init__(self, done: _Optional[float] = ..., total: _Optional[float] = ..., note: _Optional[str] = ...) -> None: ...
 
 class TaskStatus(_message.Message):
-    __slots__ = ("key", "state", "result", "error", "node", "progress", "attempt", "session", "is_result_gone", "due_ms", "when_due", "error_classes")
+    __slots__ = ("key", "state", "result", "zones", "error", "node", "progress", "attempt", "session", "is_result_gone", "due_ms", "when_due", "error_classes")
     KEY_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +132,7 @@ class TaskStatus(_message.Message):
     key: int
     state: str
     result: bytes
+    zones: bytes
     error: str
     node: str
     progress: Progress
@@ -134,7 +142,7 @@ class TaskStatus(_message.Message):
     due_ms: int
     when_due: str
     error_classes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., node: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., attempt: _Optional[int] = ..., session: _Optional[int] = ..., is_result_gone: _Optional[bool] = ..., due_ms: _Optional[int] = ..., when_due: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., result: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., error: _Optional[str] = ..., node: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., attempt: _Optional[int] = ..., session: _Optional[int] = ..., is_result_gone: _Optional[bool] = ..., due_ms: _Optional[int] = ..., when_due: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
     __slots__ = ("tasks",)
@@ -781,7 +789,7 @@ class AttemptView(_message.Message):
     def __init__(self, attempt: _Optional[int] = ..., at_ms: _Optional[int] = ..., node: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
 
 class DeadTask(_message.Message):
-    __slots__ = ("key", "place", "handler", "kind", "submitted_ms", "died_ms", "error", "retry_of", "attempts", "arguments", "settled", "outcome")
+    __slots__ = ("key", "place", "handler", "kind", "submitted_ms", "died_ms", "error", "retry_of", "attempts", "arguments", "zones", "settled", "outcome")
     KEY_FIELD_NUMBER: _ClassVar[int]
     PLACE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -792,6 +800,7 @@ class DeadTask(_message.Message):
     RETRY_OF_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     key: int
@@ -804,9 +813,10 @@ class DeadTask(_message.Message):
     retry_of: int
     attempts: _containers.RepeatedCompositeFieldContainer[AttemptView]
     arguments: bytes
+    zones: bytes
     settled: str
     outcome: str
-    def __init__(self, key: _Optional[int] = ..., place: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., died_ms: _Optional[int] = ..., error: _Optional[str] = ..., retry_of: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., arguments: _Optional[bytes] = ..., settled: _Optional[str] = ..., outcome: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[int] = ..., place: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., died_ms: _Optional[int] = ..., error: _Optional[str] = ..., retry_of: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., settled: _Optional[str] = ..., outcome: _Optional[str] = ...) -> None: ...
 
 class DeadResponse(_message.Message):
     __slots__ = ("tasks", "cursor", "looked", "total")
@@ -907,7 +917,7 @@ class DoubtsRequest(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., with_tasks: _Optional[bool] = ..., after: _Optional[int] = ...) -> None: ...
 
 class DoubtView(_message.Message):
-    __slots__ = ("key", "why", "attempt", "after", "session", "node", "session_open", "handler", "kind", "arguments", "submitted_ms", "attempts", "since_ms")
+    __slots__ = ("key", "why", "attempt", "after", "session", "node", "session_open", "handler", "kind", "arguments", "zones", "submitted_ms", "attempts", "since_ms")
     KEY_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -918,6 +928,7 @@ class DoubtView(_message.Message):
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_MS_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -931,10 +942,11 @@ class DoubtView(_message.Message):
     handler: str
     kind: str
     arguments: bytes
+    zones: bytes
     submitted_ms: int
     attempts: _containers.RepeatedCompositeFieldContainer[AttemptView]
     since_ms: int
-    def __init__(self, key: _Optional[int] = ..., why: _Optional[str] = ..., attempt: _Optional[int] = ..., after: _Optional[int] = ..., session: _Optional[int] = ..., node: _Optional[str] = ..., session_open: _Optional[bool] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., submitted_ms: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[int] = ..., why: _Optional[str] = ..., attempt: _Optional[int] = ..., after: _Optional[int] = ..., session: _Optional[int] = ..., node: _Optional[str] = ..., session_open: _Optional[bool] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., submitted_ms: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class DoubtsResponse(_message.Message):
     __slots__ = ("doubts", "total", "next")
@@ -1111,10 +1123,11 @@ class ExplainResponse(_message.Message):
     def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "handler", "arguments", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms")
+    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     EVERY_MS_FIELD_NUMBER: _ClassVar[int]
     AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -1130,6 +1143,7 @@ class Schedule(_message.Message):
     name: str
     handler: str
     arguments: bytes
+    zones: bytes
     cron: str
     every_ms: int
     at_ms: int
@@ -1142,7 +1156,7 @@ class Schedule(_message.Message):
     jitter_ms: int
     time_argument: str
     expires_ms: int
-    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
 
 class AddScheduleRequest(_message.Message):
     __slots__ = ("schedule", "is_replacing", "who")
@@ -1187,10 +1201,11 @@ class SchedulesRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., after: _Optional[str] = ..., coming: _Optional[int] = ...) -> None: ...
 
 class ScheduleView(_message.Message):
-    __slots__ = ("name", "handler", "arguments", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms")
+    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     EVERY_MS_FIELD_NUMBER: _ClassVar[int]
     AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -1218,6 +1233,7 @@ class ScheduleView(_message.Message):
     name: str
     handler: str
     arguments: bytes
+    zones: bytes
     cron: str
     every_ms: int
     at_ms: int
@@ -1242,7 +1258,7 @@ class ScheduleView(_message.Message):
     skipped_before_ms: int
     error: str
     expires_ms: int
-    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
 
 class SchedulesResponse(_message.Message):
     __slots__ = ("schedules", "next")

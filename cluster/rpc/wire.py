@@ -17,6 +17,7 @@ from quorate.cluster.values.task import (
     TaskState,
     TaskStatus,
 )
+from quorate.executor.time_zones import MARKER, join_zones, split_zones
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is limited to 900 kB by the executor
 # The trailer of RESOURCE_EXHAUSTED; without it, it is gRPC's own word for a message over the limit
@@ -37,6 +38,10 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
     add = request.tasks.add
     for task, key in zip(tasks, keys, strict=True):
         one = add(key=key, handler=task.handler, arguments=task.arguments)
+        if task.arguments[:1] == MARKER:
+            one.arguments, one.zones = split_zones(task.arguments)
+        if task.module:
+            one.module = task.module
         if task.unsure:
             one.unsure.extend(task.unsure)
         if task.trace:
@@ -52,12 +57,16 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
 def task_from_message(message: pb.NewTask) -> NewTask:
     """What is absent has its default."""
     options, unsure = _options(message), message.unsure
+    arguments = join_zones(message.arguments, message.zones)
     if options == _ABSENT and not unsure:
-        return NewTask(handler=message.handler, arguments=message.arguments, key=message.key, trace=message.trace)
+        return NewTask(
+            handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
+        )
     given = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
     return NewTask(
         handler=message.handler,
-        arguments=message.arguments,
+        arguments=arguments,
+        module=message.module,
         key=message.key,
         unsure=tuple(unsure),
         trace=message.trace,
@@ -70,7 +79,7 @@ def submitted_to_message(answers: Iterable[Submitted]) -> pb.SubmitResponse:
     add = response.tasks.add
     for one in answers:
         if one.error is None:
-            add(key=one.key, was_bound=one.was_bound)
+            add(key=one.key, was_bound=one.was_bound, warning=one.warning or None)
         else:
             add(key=one.key, code=one.code, error=one.error, retry_after_s=one.retry_after_s)
     return response
@@ -78,17 +87,19 @@ def submitted_to_message(answers: Iterable[Submitted]) -> pb.SubmitResponse:
 
 def submitted_from_message(message: pb.Submitted) -> Submitted:
     if not message.code:
-        return Submitted(key=message.key, was_bound=message.was_bound)
+        return Submitted(key=message.key, was_bound=message.was_bound, warning=message.warning)
     return Submitted(key=message.key, error=message.error, code=message.code, retry_after_s=message.retry_after_s)
 
 
 def status_to_message(value: TaskStatus) -> pb.TaskStatus:
     told = value.progress
     progress = None if told is None else pb.Progress(done=told.done, total=told.total, note=told.note)
+    result, zones = (None, b"") if value.result is None else split_zones(value.result)
     return pb.TaskStatus(
         key=value.key,
         state=value.state.value,
-        result=value.result,
+        result=result,
+        zones=zones,
         error=value.error,
         node=value.node,
         progress=progress,
@@ -105,7 +116,7 @@ def status_from_message(message: pb.TaskStatus) -> TaskStatus:
     return TaskStatus(
         key=message.key,
         state=TaskState(message.state),
-        result=message.result if message.HasField("result") else None,
+        result=join_zones(message.result, message.zones) if message.HasField("result") else None,
         error=message.error if message.HasField("error") else None,
         node=message.node if message.HasField("node") else None,
         progress=_progress(message.progress) if message.HasField("progress") else None,

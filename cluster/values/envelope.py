@@ -19,6 +19,7 @@ import msgpack
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.separator import SEPARATOR
+from quorate.executor.time_zones import MARKER, join_zones, split_zones
 
 MAGIC = b"QT"
 VERSION = 4
@@ -38,6 +39,7 @@ TENANT = (
     "tenant"  # option: whose task it is, as a digest; only where a limit for each tenant held when it was submitted
 )
 TRACE = "trace"  # option: the `traceparent` of the span that submitted it
+ZONES = "zones"  # option in the stored record only: the time zones of the arguments, which older nodes must not see among them
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # a label of its own is kept for each: kinds are names, not data
 _KEY = struct.Struct(">Q")
@@ -103,17 +105,21 @@ class Columns(NamedTuple):
 
 def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
     """Raises `RecordError` when the record would be larger than `RECORD_BYTES_MAX` and `more_bytes`, or the kind is no name."""
-    fields = (envelope.handler, envelope.kind, envelope.arguments, envelope.after, envelope.submitted_ms)
-    if not envelope.options:
+    arguments, zones = split_zones(envelope.arguments)
+    fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
+    options = {**envelope.options, ZONES: zones} if zones else dict(envelope.options)
+    if not options:
         return encode_task(*fields)
     head = HEAD_WITH_DUTIES if EXPIRES in envelope.options else HEAD_WITH_OPTIONS
-    return head + _checked(
-        envelope.handler, envelope.kind, msgpack.packb((*fields, dict(envelope.options))), more_bytes
-    )
+    return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), more_bytes)
 
 
 def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
     """`encode_envelope` without options and without the value in between, for those who store a hundred thousand a second."""
+    if arguments[:1] == MARKER and split_zones(arguments)[1]:
+        return encode_envelope(
+            Envelope(handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms)
+        )
     return HEAD + _checked(handler, kind, msgpack.packb((handler, kind, arguments, after, submitted_ms)))
 
 
@@ -143,7 +149,7 @@ def decode_envelope(value: bytes | None) -> Envelope:
         fields = msgpack.unpackb(value[3:], max_bin_len=RECORD_BYTES_MAX)
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"the record's envelope is damaged: {type(error).__name__}") from error
-    options: Mapping[str, Any] = {}
+    options: dict[str, Any] = {}
     match value[2], fields:  # `str() as kind`: `str(kind)` would look for positions of str, at 0.7 us each
         case 3 | 4, [
             str() as handler,
@@ -153,7 +159,8 @@ def decode_envelope(value: bytes | None) -> Envelope:
             int() as submitted_ms,
             dict() as options,
         ]:
-            pass
+            if type(zones := options.pop(ZONES, b"")) is bytes:
+                arguments = join_zones(arguments, zones)
         case 2, [str() as handler, str() as kind, bytes() as arguments, int() as after, int() as submitted_ms]:
             pass
         case 1, [str() as handler, bytes() as arguments, int() as after, int() as submitted_ms]:

@@ -17,7 +17,7 @@ from quorate.cluster.values.envelope import (
     sound_trace,
 )
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.task import NewTask, Submitted
+from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.topics import PRIORITIES
 
@@ -50,7 +50,7 @@ def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"a unique value of {len(task.unique)} characters: shorten it to {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
-    if task.unique and not 0.001 <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
+    if task.unique and not UNIQUE_LEAST_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
         return Submitted(key=task.key, error=error, code="invalid")
     try:
@@ -58,6 +58,13 @@ def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
     except Refused as refused:
         return Submitted(key=task.key, error=str(refused), code="invalid")
     return None
+
+
+def unique_until_ms(task: NewTask, due_ms: int) -> int:
+    """Return the time until which the task's unique value stays taken even though the task has ended."""
+    if task.unique_for_s <= UNIQUE_LEAST_S:
+        return 0  # not its due time: a delayed task that is cancelled ends long before that
+    return due_ms + int(task.unique_for_s * 1000)
 
 
 def still_unique(value: str, key: int) -> str:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, fields
 from quorate.cluster.values.definition import about
 
 UNIQUE_FOR_S = 86_400.0  # a day: an order that comes twice mostly does so within minutes
+UNIQUE_LEAST_S = 0.001  # stands for `unique_for_s=0`, because 0 on the wire means the default
 
 
 class TaskState(enum.Enum):
@@ -32,7 +33,7 @@ class TaskState(enum.Enum):
 class NewTask:
     """One task to submit. `arguments` is `encode_arguments(args, kwargs)`; key 0 asks the node to choose one. `unsure`: names of arguments
     that may have been meant as options; it is refused unless its handler has such parameters. `trace`: the `traceparent` of the span that
-    submits it.
+    submits it. `module`: where the submitted function is defined; empty if the handler was given by name.
 
     The fields with a help are the options of a task, each defined here: `client.options`, task files, commands, messages and schedules take
     what stands here, or a test compares them with it (`tests/unit/cluster/test_options.py`)."""
@@ -42,6 +43,7 @@ class NewTask:
     key: int = 0
     unsure: tuple[str, ...] = ()
     trace: str = ""
+    module: str = field(default="", compare=False)
     priority: str = field(default="normal", metadata=about("high, normal or low: which goes first in its lane."))
     kind: str = field(default="", metadata=about("A part of the handler's work whose cost is learnt apart."))
     unique: str = field(
@@ -75,13 +77,15 @@ TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
 class Submitted:
     """The answer for one task. `error` is None when the broker acknowledged; else one sentence, and the key may be
     submitted again. `code` is one of "", "invalid", "unknown-handler", "too-large", "unavailable", "resource-exhausted": too much waits
-    in its lane, come back after `retry_after_s`. `was_bound`: the unique value has a key already, this one, of an earlier submit."""
+    in its lane, come back after `retry_after_s`. `was_bound`: the unique value has a key already, this one, of an earlier submit.
+    `warning`: why an accepted task may not do what the caller meant."""
 
     key: int
     error: str | None = None
     code: str = ""
     retry_after_s: float = 0.0
     was_bound: bool = False
+    warning: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

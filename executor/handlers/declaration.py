@@ -30,7 +30,8 @@ class Handler:
     of it may run at once on one node. `recycle_after`: a process is replaced after so many tasks of it, for handlers that leak. `retry`
     None: one attempt.
     `guarantee` None: the cluster's default. `check` None: it has none. `parameters`: what it can be called with, as `parameters.py` writes
-    it; None: unknown. `source`: where it comes from, as the node notes at the hello. `finishes_when_cancelled`: a
+    it; None: unknown. `module`: the Python module that defines it, if known.
+    `source`: where it comes from, as the node notes at the hello. `finishes_when_cancelled`: a
     cancellation without `kill` prevents further attempts but does not interrupt the running one.
     """
 
@@ -48,6 +49,7 @@ class Handler:
     check: CheckTerms | None = None
     parameters: str | None = None
     finishes_when_cancelled: bool = False
+    module: str = ""
     source: Source = field(default=PLAIN, metadata=LOCAL)
 
     def __post_init__(self) -> None:

@@ -12,13 +12,14 @@ class DeclaredFunction(NamedTuple):
     function: Callable[..., Any]
     name: str
     parameters: str | None
+    module: str
 
 
 _declared: dict[int, DeclaredFunction] = {}  # by id of the function, as some cannot be hashed; it is kept, so its id is
 
 
-def note_function(function: Callable[..., Any], name: str, parameters: str | None) -> None:
-    _declared[id(function)] = DeclaredFunction(function, name, parameters)
+def note_function(function: Callable[..., Any], name: str, parameters: str | None, module: str = "") -> None:
+    _declared[id(function)] = DeclaredFunction(function, name, parameters, module)
 
 
 def declared_function(function: Any) -> DeclaredFunction | None:

@@ -126,6 +126,7 @@ def handler(
             finishes_when_cancelled=finishes_when_cancelled,
             check=terms,
             parameters=parameters_of(target),
+            module=getattr(target, "__module__", None) or "",
         )
         known = _registered.get(chosen)
         if known is not None and qualified_name(known.function) != qualified_name(target):
@@ -140,7 +141,7 @@ def handler(
             wants_context="context" in signature.parameters,
             check=asked,
         )
-        note_function(target, chosen, declaration.parameters)
+        note_function(target, chosen, declaration.parameters, declaration.module)
         return target
 
     return declare if function is None else declare(function)

@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence, Set
 
 from quorate.executor.errors import HandlerError
-from quorate.executor.handlers.declaration import Handler, parse_lane
+from quorate.executor.handlers.declaration import NAME_CHARS_MAX, Handler, parse_lane
 from quorate.executor.handlers.guarantee import (
     CHECK_OF,
     CHECK_TIMEOUT_S,
@@ -25,6 +25,7 @@ from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.retries import Retry
 from quorate.executor.runners.messages import ResultRow
 from quorate.executor.task import Outcome, Status, Task
+from quorate.executor.time_zones import join_zones, split_zones
 
 PROTOCOL = 1
 # Some results of the longest kind; workers cut their messages at a fraction of it.
@@ -90,6 +91,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         if terms.HasField("check")
         else None,
         parameters=terms.parameters[:TEXT_CHARS_MAX] if terms.HasField("parameters") else None,
+        module=terms.module[:NAME_CHARS_MAX],
         retry=_read_retry(terms.retry) if terms.HasField("retry") else Retry(),
     )
 
@@ -121,6 +123,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         max_running=handler.max_running or 0,
         finishes_when_cancelled=handler.finishes_when_cancelled,
         parameters=handler.parameters,
+        module=handler.module,
         check=None
         if check is None
         else pb.CheckOfHandler(
@@ -153,9 +156,12 @@ def run_message(
     add = message.run.tasks.add
     for number, (task, timeout_s) in enumerate(zip(tasks, timeouts_s, strict=True), first):
         handler = task.handler
+        arguments, zones = split_zones(task.arguments)
         run = add(
-            number=number, key=task.key, attempt=task.attempt, handler=handler, kind=task.kind, arguments=task.arguments
+            number=number, key=task.key, attempt=task.attempt, handler=handler, kind=task.kind, arguments=arguments
         )
+        if zones:
+            run.zones = zones
         if timeout_s is not None:
             run.time_left_s = timeout_s
         if task.lease:
@@ -184,7 +190,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
     status, wall_s, cpu_s = _STATUSES.get(end.status), end.wall_s, end.cpu_s
     if end.status == pb.TaskEnd.RETURNED:
         return [end.number, Status.RETURNED.value, None, None, None, None, None, None]
-    result = end.result if end.HasField("result") else None
+    result = join_zones(end.result, end.zones) if end.HasField("result") else None
     error: str | None = end.error[:TEXT_CHARS_MAX] or None
     fault: list[object] | None = None
     if end.answer:
@@ -252,7 +258,7 @@ def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
     if outcome.wall_s:
         end.wall_s, end.cpu_s = outcome.wall_s, outcome.cpu_s
     if outcome.result is not None:
-        end.result = outcome.result
+        end.result, end.zones = split_zones(outcome.result)
     if outcome.error is not None:
         end.error = outcome.error
     if outcome.traceback is not None:

@@ -70,7 +70,7 @@ class WorkerWelcome(_message.Message):
     def __init__(self, protocol: _Optional[int] = ..., session: _Optional[str] = ..., is_resumed: _Optional[bool] = ..., silence_s: _Optional[float] = ..., return_s: _Optional[float] = ...) -> None: ...
 
 class HandlerTerms(_message.Message):
-    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled")
+    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
@@ -81,6 +81,7 @@ class HandlerTerms(_message.Message):
     RETRY_FIELD_NUMBER: _ClassVar[int]
     PARAMETERS_FIELD_NUMBER: _ClassVar[int]
     FINISHES_WHEN_CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    MODULE_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     lane: str
@@ -91,7 +92,8 @@ class HandlerTerms(_message.Message):
     retry: RetryTerms
     parameters: str
     finishes_when_cancelled: bool
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ...) -> None: ...
+    module: str
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ...) -> None: ...
 
 class CheckOfHandler(_message.Message):
     __slots__ = ("when", "is_fencing", "settle_s", "timeout_s")
@@ -136,7 +138,7 @@ class RunTasks(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[TaskRun, _Mapping]]] = ...) -> None: ...
 
 class TaskRun(_message.Message):
-    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered")
+    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -149,6 +151,7 @@ class TaskRun(_message.Message):
     EXPIRES_IN_S_FIELD_NUMBER: _ClassVar[int]
     TRACE_FIELD_NUMBER: _ClassVar[int]
     ANSWERED_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     number: int
     key: int
     attempt: int
@@ -161,7 +164,8 @@ class TaskRun(_message.Message):
     expires_in_s: float
     trace: str
     answered: int
-    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ...) -> None: ...
+    zones: bytes
+    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ...) -> None: ...
 
 class TaskNumbers(_message.Message):
     __slots__ = ("numbers",)
@@ -178,7 +182,7 @@ class TasksEnded(_message.Message):
     def __init__(self, serial: _Optional[int] = ..., tasks: _Optional[_Iterable[_Union[TaskEnd, _Mapping]]] = ...) -> None: ...
 
 class TaskEnd(_message.Message):
-    __slots__ = ("number", "status", "result", "error", "traceback", "wall_s", "cpu_s", "output", "error_classes", "retry_after_s", "is_final", "answer", "why", "next_arguments")
+    __slots__ = ("number", "status", "result", "error", "traceback", "wall_s", "cpu_s", "output", "error_classes", "retry_after_s", "is_final", "answer", "why", "next_arguments", "zones")
     class Status(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         DONE: _ClassVar[TaskEnd.Status]
@@ -211,6 +215,7 @@ class TaskEnd(_message.Message):
     ANSWER_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
     NEXT_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
     number: int
     status: TaskEnd.Status
     result: bytes
@@ -225,7 +230,8 @@ class TaskEnd(_message.Message):
     answer: str
     why: str
     next_arguments: bytes
-    def __init__(self, number: _Optional[int] = ..., status: _Optional[_Union[TaskEnd.Status, str]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., wall_s: _Optional[float] = ..., cpu_s: _Optional[float] = ..., output: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., retry_after_s: _Optional[float] = ..., is_final: _Optional[bool] = ..., answer: _Optional[str] = ..., why: _Optional[str] = ..., next_arguments: _Optional[bytes] = ...) -> None: ...
+    zones: bytes
+    def __init__(self, number: _Optional[int] = ..., status: _Optional[_Union[TaskEnd.Status, str]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., wall_s: _Optional[float] = ..., cpu_s: _Optional[float] = ..., output: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., retry_after_s: _Optional[float] = ..., is_final: _Optional[bool] = ..., answer: _Optional[str] = ..., why: _Optional[str] = ..., next_arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ...) -> None: ...
 
 class TaskProgress(_message.Message):
     __slots__ = ("number", "done", "total", "note")

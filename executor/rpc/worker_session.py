@@ -14,6 +14,7 @@ from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers.wire import PROTOCOL, end_message, handler_terms
 from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
 from quorate.executor.task import Outcome, Progress, Task
+from quorate.executor.time_zones import join_zones
 
 BEAT_EVERY_S = 1.0
 ENDS_MAX = 1_000  # in one message
@@ -143,7 +144,7 @@ class WorkerSession:
                 key=run.key,
                 attempt=run.attempt,
                 handler=run.handler,
-                arguments=run.arguments,
+                arguments=join_zones(run.arguments, run.zones),
                 kind=run.kind,
                 lease=run.lease,
                 expires_ms=int(expires_s * 1000),
@@ -210,7 +211,7 @@ class WorkerSession:
     def _next_ends(self) -> list[pb.TaskEnd]:
         size_bytes = count = 0
         for end in self._ends[:ENDS_MAX]:
-            size_bytes += len(end.result) + len(end.next_arguments) + END_BYTES
+            size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + END_BYTES
             count += 1
             if size_bytes > ENDS_BYTES:
                 break

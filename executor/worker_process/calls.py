@@ -21,6 +21,7 @@ from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.payload import decode_arguments, encode_arguments, encode_lost, encode_value
 from quorate.executor.retries import MISFIT, class_names
 from quorate.executor.task import Fault, Status
+from quorate.executor.time_zones import split_zones
 from quorate.executor.worker_process.check_call import check_as_handler
 from quorate.executor.worker_process.lazy_results import running_to_end, unfinished_work
 from quorate.executor.worker_process.meter import Pace
@@ -84,7 +85,7 @@ class HandlerCall:
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
         """What the function is called with for this task; raises InvalidCall. A foreign one reads its arguments itself."""
         if self.interrupt is not None:
-            return (context.fields[4], context), _NO_KWARGS
+            return (split_zones(context.fields[4])[0], context), _NO_KWARGS
         return self.arguments(context.fields[4], context.make)
 
     def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:

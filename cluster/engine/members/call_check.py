@@ -33,3 +33,25 @@ def refuse_call(
         else:
             return None
     return reasons[0] if reasons else None
+
+
+def other_function(handler: str, module: str, loaded: Collection[str]) -> str:
+    """Return a warning if nodes run this handler's name with a function from another module than the submitted one, else "".
+
+    `loaded` holds the module of the handler on each node, "" where it is unknown. A mismatch is not refused, because it is also what a
+    handler looks like while it moves to another module, or when callers import a stub of it.
+    """
+    others = sorted(each for each in loaded if each and not _may_be_same_module(module, each))
+    if not others:
+        return ""
+    return (
+        f"the handler {handler!r} from module {module[:200]} was submitted, but nodes run the handler of that name "
+        f"from {', '.join(others)}; if these are different functions, rename one with @handler(name=...), "
+        "otherwise submit the handler by its name"
+    )
+
+
+def _may_be_same_module(one: str, other: str) -> bool:
+    """A file is `__main__` when run as a script, and has a longer or shorter name when imported from another root."""
+    shorter, longer = sorted((one, other), key=len)
+    return "__main__" in (one, other) or f".{longer}".endswith(f".{shorter}")

@@ -7,6 +7,7 @@ import uuid
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -99,8 +100,9 @@ def numbered_maps(desk: Desk, folder: Path) -> None:
 @case("Passes timezone-aware datetimes")
 def moments(desk: Desk, folder: Path) -> None:
     india = timezone(timedelta(hours=5, minutes=30))
+    berlin = ZoneInfo("Europe/Berlin")
     moment = datetime(2026, 12, 31, 23, 59, 58, 123_456, tzinfo=UTC)
-    for value in (moment, moment.replace(microsecond=0), moment.astimezone(india)):
+    for value in (moment, moment.replace(microsecond=0), moment.astimezone(india), moment.astimezone(berlin)):
         _comes_back(desk, value)
         assert desk.value("echo", value).utcoffset() == value.utcoffset()
 

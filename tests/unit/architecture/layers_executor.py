@@ -19,6 +19,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/plain_values.py",
         "executor/waiting.py",
     ),
+    ("executor/time_zones.py",),
     # Arguments as bytes, retries, checks of effects, decisions with their reasons.
     (
         "executor/gauges.py",

@@ -6,11 +6,12 @@ import enum
 from collections import OrderedDict, namedtuple
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import numpy
 import pytest
@@ -43,7 +44,7 @@ class Bill(BaseModel):
 Point = namedtuple("Point", "x y")
 
 VALUES: dict[str, Any] = {
-    "`datetime` with a zone": datetime(2026, 12, 22, 9, tzinfo=UTC),
+    "`datetime` with a zone": datetime(2026, 12, 22, 9, tzinfo=ZoneInfo("Europe/Berlin")),
     "`date`": date(2026, 12, 22),
     "`Decimal`": Decimal("9.90"),
     "`UUID`": UUID(int=7),
@@ -69,7 +70,7 @@ def _became(given: Any, travel: Callable[[Any], Any]) -> str:
         arrived = travel(given)
     except PayloadError:
         return "refused"
-    return "unchanged" if type(arrived) is type(given) and arrived == given else f"`{arrived!r}`"
+    return "unchanged" if type(arrived) is type(given) and repr(arrived) == repr(given) else f"`{arrived!r}`"
 
 
 def table() -> str:

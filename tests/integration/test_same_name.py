@@ -1,0 +1,56 @@
+"""Submitting a function whose name the nodes run with another function gives a warning, through any node."""
+
+from __future__ import annotations
+
+import importlib
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorate import Client
+from quorate.cluster.engine.members.call_check import other_function
+from quorate.cluster.local.local_cluster import LocalCluster
+
+SOURCE = "from quorate import handler\n@handler\ndef same_name_send(): return __name__\n"
+
+
+@pytest.mark.integration
+def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("same_name_mails", "same_name_sms"):
+        (tmp_path / f"{name}.py").write_text(SOURCE)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
+    send = importlib.import_module("same_name_sms").same_name_send
+    cluster = LocalCluster(tmp_path / "cluster", 1, ("same_name_mails",), kafka=kafka, prefix=topic_prefix)
+    try:
+        with Client(cluster.up()["nodes"][0]["api"]) as client:
+            assert client.submit("same_name_send").result(30) == "same_name_mails"  # a warning would be an error here
+            for submit in (
+                client.submit,
+                client.options(priority="high").submit,
+                lambda one: client.submit_many(one, [()]),
+            ):
+                with pytest.warns(
+                    RuntimeWarning, match="from module same_name_sms was submitted.* from same_name_mails"
+                ):
+                    submit(send)
+    finally:
+        cluster.down()
+
+
+@pytest.mark.unit
+@pytest.mark.parametrize(
+    ("submitted", "loaded", "is_warned"),
+    [
+        ("sms", ["mails"], True),
+        ("sms", ["sms", "mails"], True),
+        ("sms", ["bulk_sms"], True),
+        ("sms", ["sms"], False),
+        ("shop.sms", ["sms"], False),
+        ("__main__", ["sms"], False),
+        ("sms", [""], False),
+    ],
+)
+def test_only_an_evidently_different_module_is_warned_of(submitted: str, loaded: list[str], is_warned: bool) -> None:
+    assert bool(other_function("send", submitted, loaded)) == is_warned
