@@ -15,7 +15,7 @@ from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_
 from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_schedules import MemorySchedules
-from quorate.cluster.testing.memory_tasks import NODE, Death, MemoryTasks
+from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks
 from quorate.cluster.values.history_block import encode_block
 from quorate.cluster.values.records import StoredRecord
 from quorate.cluster.values.schedule import Schedule
@@ -66,7 +66,7 @@ class MemoryCluster:
         self._handlers, self._now_ms = handlers, now_ms
         self._ledger = SingleLedger([table], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
-        self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, died=self._bury)
+        self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, died=self._dead.append)
         self.recurring = MemorySchedules(
             self._ledger, table, now_ms=now_ms, check=self.tasks.check, submit=self._submit
         )
@@ -179,9 +179,6 @@ class MemoryCluster:
         if answer.error is None and answer.key not in self._told:
             self._told[answer.key] = _told(task, answer.key)
         return answer
-
-    def _bury(self, death: Death) -> None:
-        self._dead.add(death, self.tasks.retrying)
 
 
 def _told(task: NewTask, key: int) -> SubmittedTask:

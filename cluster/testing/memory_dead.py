@@ -5,18 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from quorate.cluster.engine.life.retry_record import Retrying
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
-from quorate.cluster.testing.memory_tasks import Death, MemoryTasks
-from quorate.cluster.values.dead_record import Settlement, Verb, encode_dead, encode_settlement
+from quorate.cluster.testing.memory_tasks import MemoryTasks
+from quorate.cluster.values.dead_record import Settlement, Verb, encode_settlement
 from quorate.cluster.values.envelope import encode_envelope, encode_key
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.records import StoredRecord
-from quorate.cluster.values.topics import DEFAULT_LANE, task_topic
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import SingleLedger
-
-MORE_BYTES_MAX = 40_000  # of the history of a task, as on a node
 
 
 class MemoryDead:
@@ -26,15 +22,6 @@ class MemoryDead:
         self._ledger, self._now_ms = ledger, now_ms
         self._records: list[StoredRecord] = []
         self._settled: set[int] = set()
-
-    def add(self, death: Death, retrying: Retrying) -> None:
-        envelope, now_ms = death.task.envelope, self._now_ms()
-        attempts = retrying.attempts(envelope, envelope.after + 1, death.error, now_ms)
-        value = encode_envelope(envelope, more_bytes=MORE_BYTES_MAX)
-        topic = task_topic("memory", DEFAULT_LANE, death.task.priority)
-        self._append(
-            death.task.key, encode_dead(death.reason, value, attempts=attempts, topic=topic, classes=death.classes)
-        )
 
     def page(self, chosen: DeadFilter, *, with_arguments: bool) -> DeadPage:
         views = [one.view if with_arguments else replace(one.view, arguments=None) for one in self._find(chosen)]
@@ -54,11 +41,11 @@ class MemoryDead:
             return SettledView(key=view.key, place=view.place, error=f"was dealt with: {view.settled}")
         if verb is Verb.RETRY and one.envelope is not None:
             new_key = self._ledger.reserve(1).start
-            tasks.store(new_key, retry_of_dead(one.envelope, view.key, self._now_ms()), one.priority)
+            tasks.store(new_key, encode_envelope(retry_of_dead(one.envelope, view.key, self._now_ms())), one.priority)
         settlement = Settlement(
             verb=verb, place=view.place, who=who or "unknown", at_ms=self._now_ms(), new_key=new_key
         )
-        self._append(view.key, encode_settlement(settlement))
+        self.append(view.key, encode_settlement(settlement))
         self._settled.add(view.key)
         return SettledView(key=view.key, place=view.place, new_key=new_key)
 
@@ -75,5 +62,5 @@ class MemoryDead:
             search.look(record)
         return list(search.found.values())
 
-    def _append(self, key: int, value: bytes) -> None:
+    def append(self, key: int, value: bytes) -> None:
         self._records.append(StoredRecord(0, len(self._records), self._now_ms(), encode_key(key), value))

@@ -1,6 +1,7 @@
-"""Tasks as one process keeps them, from the submit to the mark (pure): what Kafka, the ledger and a node do with them on a cluster.
+"""The tasks of an in-memory cluster: a queue in place of Kafka, and the node's own cores for every decision (pure).
 
-Refusals, records, retries and cancellations are decided by the same functions as there. What is left out: lanes, limits, nodes that die.
+Submits are validated, and records are encoded and read, by the functions that a node uses. `delivery.py` runs each record through the
+node's lifecycle core. There are no lanes, limits or node failures.
 """
 
 from __future__ import annotations
@@ -10,61 +11,64 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, verdict
-from quorate.cluster.engine.life.retry_record import Retrying, answered_of, last_error
+from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, verdict
+from quorate.cluster.engine.life.claimed_task import Record
+from quorate.cluster.engine.life.events import Arrived, CheckAnswered, Endings, Succeeded, Unwanted
+from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_as, retry_record
+from quorate.cluster.engine.life.fast_path_events import Ending
+from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
+from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.retry_record import Retrying, last_error, to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
+from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.testing.delivery import Delivery, ToKeep
 from quorate.cluster.values.delayed_record import decode_delayed
-from quorate.cluster.values.envelope import GUARANTEE, Envelope, decode_envelope
+from quorate.cluster.values.envelope import decode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.history_block import EndedRun, RunState
-from quorate.cluster.values.refusals import encode_new_task, refuse_key, refuse_names, refuse_options, still_unique
+from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.refusals import (
+    encode_new_task,
+    refuse_key,
+    refuse_names,
+    refuse_options,
+    still_unique,
+    unique_until_ms,
+)
 from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
 from quorate.cluster.values.timing import times_of
-from quorate.consensus import Claim, ClaimState, Outcome, SingleLedger
-from quorate.executor import Answer, Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
+from quorate.cluster.values.topics import DEFAULT_LANE, task_topic
+from quorate.consensus import Outcome, SingleLedger, operations
+from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.payload import CallShape, call_shape
 
-NODE, SESSION = "memory", 1  # the one that has everything in hand
+NODE = "memory"
 NOTHING = encode_value(None)
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
 @dataclass(slots=True, kw_only=True)
 class StoredTask:
-    """One that is not executed. `due_ms`: no run begins before. `is_checked`: its check has said that no attempt had its effect. `why`:
-    it is in doubt."""
+    """A task that has not been executed. `value` is its newest record, and `why` the reason if it is in doubt."""
 
     key: int
-    envelope: Envelope
+    value: bytes
     priority: str
     when_due: str
     due_ms: int
-    claim: Claim | None = None
-    is_checked: bool = False
-    is_unwanted: bool = False
     why: str = ""
-    run_s: float = 0.0  # of its last run
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Death:
-    """`error`: of the last attempt. `classes`: of what was raised."""
-
-    task: StoredTask
-    reason: str
-    error: str
-    classes: Sequence[str] = ()
-    outcome: Outcome = Outcome.DEAD
+    run_s: float = 0.0  # duration of its last run
 
 
 class MemoryTasks:
-    """`now_ms`: the wall clock, rounded up. `died` hears of tasks that failed for good. One thread at a time."""
+    """Not thread-safe. `now_ms` returns the wall clock, rounded up. `died` receives the key and the dead-letter record of a task."""
 
     def __init__(
         self,
@@ -72,15 +76,28 @@ class MemoryTasks:
         handlers: Mapping[str, Handler],
         *,
         now_ms: Callable[[], int],
-        died: Callable[[Death], None],
+        died: Callable[[int, bytes], None],
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._died = ledger, handlers, now_ms, died
-        self._terms = HandlerTerms(handlers)
-        self.retrying = Retrying(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
+        self._retrying = Retrying(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
+        self._sorter = RecordSorter(
+            NODE,
+            terms=HandlerTerms(handlers),
+            claimed=frozenset,
+            executed=lambda keys: [False] * len(keys),
+            unwanted=frozenset,
+            rules=OperatorRules,
+            lane_of=None,
+            room=lambda _: 1,
+            handlers=handlers,
+            directory=lambda: EMPTY_DIRECTORY,
+        )
         self._open: dict[int, StoredTask] = {}
-        self._due: list[tuple[int, int]] = []  # a heap of times and keys; some are executed meanwhile
-        self.results: dict[int, bytes] = {}
-        self._deaths: dict[int, Death] = {}
+        self._deliveries: dict[int, Delivery] = {}
+        self._unwanted: set[int] = set()
+        self._due: list[tuple[int, int]] = []  # a heap of times and keys, some of which have been executed since
+        self._results: dict[int, bytes] = {}
+        self._deaths: dict[int, StoreDead] = {}
         self.runs: list[EndedRun] = []  # in the order in which they ended
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
@@ -114,16 +131,16 @@ class MemoryTasks:
         key = task.key or self._ledger.reserve(1).start
         try:
             due_ms, expires_ms = times_of(task, now_ms)
-            envelope = decode_envelope(encode_new_task(task, options, now_ms, expires_ms))
+            value = encode_new_task(task, options, now_ms, expires_ms)
         except RecordError as error:
             return Submitted(key=key, error=str(error), code="too-large")
         if task.unique:
-            until_ms = (due_ms or now_ms) + int(task.unique_for_s * 1000)
+            until_ms = unique_until_ms(task, due_ms or now_ms)
             winner = self._ledger.bind(task.unique, key, until_ms, now_ms=now_ms)
             if winner != key:
                 return Submitted(key=winner, was_bound=True)
         if key not in self._open and self._ledger.outcome(key) is None:  # a repeated submit is the same task
-            self.store(key, envelope, task.priority, task.when_due, due_ms)
+            self.store(key, value, task.priority, task.when_due, due_ms)
         return Submitted(key=key)
 
     def free_unique(self, value: str) -> int:
@@ -132,10 +149,10 @@ class MemoryTasks:
             raise Refused(still_unique(value, key))
         return key
 
-    def store(self, key: int, envelope: Envelope, priority: str, when_due: str = "", due_ms: int | None = None) -> None:
+    def store(self, key: int, value: bytes, priority: str, when_due: str = "", due_ms: int | None = None) -> None:
         stored = StoredTask(
             key=key,
-            envelope=envelope,
+            value=value,
             priority=priority,
             when_due=when_due,
             due_ms=self._now_ms() if due_ms is None else due_ms,
@@ -159,129 +176,106 @@ class MemoryTasks:
     def waiting(self) -> list[int]:
         """Those that are due and have not begun."""
         now_ms = self._now_ms()
-        return [key for key, task in self._open.items() if task.due_ms <= now_ms and not _is_held(task)]
+        return [key for key, task in self._open.items() if task.due_ms <= now_ms and not self._is_claimed(key)]
 
     def has(self, key: int) -> bool:
         return key in self._open or self._ledger.outcome(key) is not None
 
     def running(self) -> set[int]:
-        return {
-            key for key, task in self._open.items() if task.claim is not None and task.claim.state is ClaimState.HELD
-        }
+        return set(self._deliveries)
 
-    def begin(self, key: int, *, early: bool = False) -> Task | None:
-        """Its next run, or the question to its check; to be ended by `ended`. None: it does not run now. `early`: also before it is due."""
-        task, now_ms = self._open.get(key), self._now_ms()
-        if task is None or _is_held(task) or (task.due_ms > now_ms and not early):
-            return None
-        envelope, after = task.envelope, task.envelope.after
-        if 0 < envelope.expires_ms <= now_ms:
-            error = f"it had not begun when it expired, {(now_ms - envelope.expires_ms) / 1000:.3g} s ago"
-            self._expire(task, error)
-            return None
-        try:
-            terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
-        except HandlerError as wrong:
-            self._die(Death(task=task, reason=str(wrong), error=str(wrong)))
-            return None
-        task.claim = _claim(task, ClaimState.HELD)
-        is_question = terms.guarantee is Guarantee.EXACTLY_ONCE and not task.is_checked
-        is_question = is_question and (after > 0 or terms.is_always_checked)
-        handler = check_name(envelope.handler) if is_question else envelope.handler
-        return Task(
-            key,
-            key,
-            after + 1,
-            handler,
-            envelope.arguments,
-            envelope.kind,
-            answered=answered_of(envelope.options),
-            trace=envelope.trace,
+    def is_runnable(self, key: int, *, early: bool) -> bool:
+        """Return whether the task's next attempt can start now. With `early`, it need not be due."""
+        task = self._open.get(key)
+        return task is not None and not self._is_claimed(key) and (early or task.due_ms <= self._now_ms())
+
+    def handler_of(self, key: int) -> str:
+        return decode_envelope(self._open[key].value).handler
+
+    def begin(self, key: int) -> Task | None:
+        """Start an attempt of a runnable task. Return its run or check, to be reported with `ended`, or None if it ended without one."""
+        delivery = self._deliveries[key] = Delivery(
+            self._read(self._open[key]), self._ledger, self._keep, self._unwanted
         )
+        return self._next(delivery)
 
     def put_back(self, key: int) -> None:
-        """The run was cut off, by an interrupt of the test itself, say."""
-        if (task := self._open.get(key)) is not None:
-            task.claim = None
+        """Report that the test itself cut the run off, for example with a keyboard interrupt."""
+        self._deliveries[key].abort()
+        self._next(self._deliveries[key])
 
-    def ended(self, run: Task, outcome: RunOutcome) -> None:
-        task = self._open[run.key]
-        task.run_s = outcome.wall_s
-        if run.handler != task.envelope.handler:
-            self._answered(task, outcome)
+    def ended(self, key: int, outcome: RunOutcome) -> Task | None:
+        """Report the outcome of the task's pending run or check. Return the run or check that follows in the same attempt, if any."""
+        delivery = self._deliveries[key]
+        self._open[key].run_s = outcome.wall_s
+        if delivery.is_check:
+            name = delivery.record.task.handler
+            checked = check_outcome(outcome, name, self._handlers[name].check_handler()).checked
+            assert checked is not None, "every outcome of a check is an answer"
+            delivery.finish(CheckAnswered(key=key, answer=checked.answer, why=checked.why))
         elif outcome.status is Status.DONE:
-            self.results[task.key] = outcome.result or NOTHING
-            self._execute(task, Outcome.DONE)
-        elif task.is_unwanted:
-            self._execute(task, Outcome.CANCELLED)
+            delivery.finish(Succeeded(keys=[key], results=[outcome.result] if outcome.result else ()))
         else:
-            self._failed(task, outcome)
+            ending = Ending.FAILED if outcome.status is Status.UNKNOWN_HANDLER else ENDINGS[outcome.status]
+            ended = ended_as(ending, outcome, delivery.record, self._retrying)
+            if ended.retry_after_s and fault_of(outcome).after_s is None:
+                ended = ended._replace(retry_after_s=0.0)  # a test waits only for delays that the handler asked for
+            delivery.finish(Endings(endings=[ended]))
+        return self._next(delivery)
 
-    def _answered(self, task: StoredTask, outcome: RunOutcome) -> None:
-        """By its check."""
-        name = task.envelope.handler
-        checked = check_outcome(outcome, name, self._handlers[name].check_handler()).checked
-        match checked:
-            case (Answer.DONE, _):
-                self.results[task.key] = NOTHING
-                self._execute(task, Outcome.DONE)
-            case (Answer.NOT_DONE, _):
-                task.claim, task.is_checked = None, True
-            case _:
-                task.claim = _claim(task, ClaimState.IN_DOUBT)
-                task.why = (checked.why if checked else "") or "its check could not tell"
-                self._note(task, RunState.IN_DOUBT, task.why)
+    def _read(self, task: StoredTask) -> Record:
+        """Read the record as a node does. Every task is claimed: the fast path only saves work for a quorum."""
+        place = RecordPlace(DEFAULT_LANE, task.priority, task_topic(NODE, DEFAULT_LANE, task.priority), 0, 0)
+        [event] = self._sorter.events(place, [encode_key(task.key)], [to_be_claimed(task.value)], [0])
+        if not isinstance(event, Arrived):
+            name = self.handler_of(task.key)
+            raise HandlerError(
+                f"handler {name!r} was removed or given another guarantee after task {task.key} was submitted"
+            )
+        return event.records[0]
 
-    def _failed(self, task: StoredTask, outcome: RunOutcome) -> None:
-        envelope, error = task.envelope, outcome.error or ""
-        if outcome.traceback:
-            error = f"{error}\n{outcome.traceback}"
-        fault = fault_of(outcome)
-        verdict = self.retrying.judge(envelope, fault, error)
-        guarantee = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE)).guarantee
-        if verdict.after_s is None or guarantee is Guarantee.AT_MOST_ONCE:
-            self._die(Death(task=task, reason=verdict.reason or error, error=error, classes=fault.classes))
-            return
-        now_ms, attempt = self._now_ms(), envelope.after + 1
-        # Only what the handler itself asked for is waited for: a test of a failure should not have to move the clock
-        after_s = 0.0 if fault.after_s is None else verdict.after_s
-        forward = self.retrying.retry(
-            envelope,
-            task.priority,
-            attempt=attempt,
-            after_s=after_s,
-            rule=verdict.rule,
-            error=error,
-            now_ms=now_ms,
-            next_arguments=fault.next_arguments,
-        )
-        delayed = decode_delayed(forward.value)
-        self._note(task, RunState.FAILED, error, again_ms=delayed.due_ms)
-        task.envelope, task.due_ms, task.is_checked = decode_envelope(delayed.value), delayed.due_ms, False
-        task.claim = _claim(task, ClaimState.ENDED)
-        heapq.heappush(self._due, (task.due_ms, task.key))
+    def _next(self, delivery: Delivery) -> Task | None:
+        """Return what the delivery waits for, as the executor would run it, or close the delivery."""
+        key, task = delivery.record.task.key, delivery.pending
+        if task is None:
+            del self._deliveries[key]
+            self._close_if_executed(key)
+            return None
+        if delivery.is_check:
+            return task._replace(handler=check_name(task.handler))
+        if task.expires_ms and (late_ms := self._now_ms() - task.expires_ms) >= 0:
+            error = f"it had not begun when it expired, {late_ms / 1000:.3g} s ago"
+            return self.ended(key, RunOutcome(key, key, Status.EXPIRED, error=error))
+        return task
 
-    def _expire(self, task: StoredTask, error: str) -> None:
-        """ "Expired" says that it never ran."""
-        if task.envelope.after:
-            reason = f"attempt {task.envelope.after + 1} expired: {error}"
-            self._die(Death(task=task, reason=reason, error=error))
-        else:
-            self._execute(task, Outcome.EXPIRED)
+    def _keep(self, instruction: ToKeep, record: Record) -> None:
+        task = self._open[record.task.key]
+        match instruction:
+            case StoreResults(results=[result]):
+                self._results[task.key] = result
+            case StoreRetry():
+                delayed = decode_delayed(retry_record(instruction, record, self._retrying, self._now_ms()).value)
+                self._note(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
+                task.value, task.due_ms = delayed.value, delayed.due_ms
+                heapq.heappush(self._due, (task.due_ms, task.key))
+            case StoreDead():
+                self._deaths[task.key] = instruction
+                self._died(task.key, dead_record(instruction, record, self._retrying, self._now_ms()))
+            case Doubt(why=why):
+                task.why = why
+                self._note(task, RunState.IN_DOUBT, why)
 
-    def _die(self, death: Death) -> None:
-        self._deaths[death.task.key] = death
-        self._died(death)
-        self._execute(death.task, death.outcome)
+    def _close_if_executed(self, key: int) -> None:
+        if (outcome := self._ledger.outcome(key)) is not None and (task := self._open.pop(key, None)) is not None:
+            self._unwanted.discard(key)
+            self._note(task, RunState(outcome), self._deaths[key].reason if key in self._deaths else "")
 
-    def _execute(self, task: StoredTask, outcome: Outcome) -> None:
-        self._ledger.execute(task.key, outcome)
-        death = self._deaths.get(task.key)
-        self._note(task, RunState(outcome), "" if death is None else death.reason)
-        del self._open[task.key]
+    def _is_claimed(self, key: int) -> bool:
+        claim = self._ledger.claim_of(key)
+        return claim is not None and claim.standing()
 
     def _note(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
-        one, now_ms = task.envelope, self._now_ms()
+        one, now_ms = decode_envelope(task.value), self._now_ms()
         self.runs.append(
             EndedRun(
                 key=task.key,
@@ -304,20 +298,18 @@ class MemoryTasks:
             if state is TaskState.DEAD:
                 death = self._deaths[key]
                 return TaskStatus(key=key, state=state, error=death.reason, error_classes=tuple(death.classes))
-            result = self.results.get(key, NOTHING) if with_result and state is TaskState.DONE else None
+            result = self._results.get(key, NOTHING) if with_result and state is TaskState.DONE else None
             return TaskStatus(key=key, state=state, result=result)
         task = self._open.get(key)
         if task is None:
             is_unknown = key >= self._ledger.high_water()
             return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
-        waiting = TaskStatus(key=key, state=TaskState.WAITING)
+        waiting, claim = TaskStatus(key=key, state=TaskState.WAITING), self._ledger.claim_of(key)
         if task.due_ms > self._now_ms():
-            state = TaskState.DELAYED if task.claim is None else TaskState.WAITING
-            error = last_error(task.envelope) or None
+            state = TaskState.DELAYED if claim is None else TaskState.WAITING
+            error = last_error(decode_envelope(task.value)) or None
             waiting = TaskStatus(key=key, state=state, due_ms=task.due_ms, when_due=task.when_due or "run", error=error)
-        if task.claim is None:
-            return waiting
-        return claimed_status(waiting, task.claim, is_open=True, node=NODE, why=task.why)
+        return waiting if claim is None else claimed_status(waiting, claim, is_open=True, node=NODE, why=task.why)
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         ended, open_keys = self._ledger.tally(keys)
@@ -336,26 +328,20 @@ class MemoryTasks:
         return counts, open_keys
 
     def cancel(self, key: int) -> Cancellation:
-        task, outcome = self._open.get(key), self._ledger.outcome(key)
-        claim = None if task is None else task.claim
-        if task is not None:
-            task.is_unwanted = True
-        if outcome is None and key < self._ledger.high_water() and not (claim and claim.standing()):
-            outcome = Outcome.CANCELLED
-            if task is None:
-                self._ledger.execute(key, outcome)
-            else:
-                self._execute(task, outcome)
-        known = Known(key=key, outcome=outcome, claim=claim, high_water=self._ledger.high_water())
-        return verdict(known, {}, lambda _: (NODE, True), silent_nodes=(), attempt=known.attempt)
+        before = self._known(key)
+        if key in self._open:
+            self._unwanted.add(key)
+        if key in self._deliveries:
+            self._deliveries[key].handle(Unwanted(keys=self._unwanted))
+        if may_be_marked(before, {}, _this_node):
+            self._ledger.perform(operations.cancel([key]))
+            self._close_if_executed(key)
+        return verdict(self._known(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
+
+    def _known(self, key: int) -> Known:
+        ledger = self._ledger
+        return Known(key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), high_water=ledger.high_water())
 
 
-def _claim(task: StoredTask, state: ClaimState) -> Claim:
-    """The entry of the ledger that a task in this state would have. One that has failed has its next record already."""
-    after = task.envelope.after
-    attempt = after if state is ClaimState.ENDED else after + 1
-    return Claim(task.key, after, attempt, SESSION, state, disturbed=after > 0)
-
-
-def _is_held(task: StoredTask) -> bool:
-    return task.claim is not None and task.claim.standing()
+def _this_node(session: int) -> tuple[str, bool]:
+    return NODE, True

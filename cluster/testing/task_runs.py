@@ -21,7 +21,6 @@ from quorate.cluster.testing.memory_cluster import MemoryCluster
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskCounts, TaskState
 from quorate.executor import Outcome, Task
-from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.worker_process.call_here import run_here, run_in_loop
 
 LOOK_S = 0.001  # for the end of a task that another thread runs
@@ -162,30 +161,33 @@ class TaskRuns:
 
     def _run(self, key: int, inside: _Inside, early: bool) -> Steps[None]:
         """All its attempts, but for those that the handler itself wants later."""
+        tasks = self._cluster.tasks
         while True:
             with self._lock:
-                task = self._cluster.tasks.begin(key, early=early)
-            if task is None:
-                return
-            inside.running.add(key)
-            try:
-                outcome = yield task
-                assert outcome is not None
-            except BaseException:
+                if not tasks.is_runnable(key, early=early):
+                    return
+                handler, task = tasks.handler_of(key), tasks.begin(key)
+            while task is not None:  # a check may come before the run
+                inside.running.add(key)
+                try:
+                    outcome = yield task
+                    assert outcome is not None
+                except BaseException:
+                    with self._lock:
+                        tasks.put_back(key)
+                    raise
+                finally:
+                    inside.running.discard(key)
                 with self._lock:
-                    self._cluster.tasks.put_back(key)
-                raise
-            finally:
-                inside.running.discard(key)
+                    task = tasks.ended(key, outcome)
             with self._lock:
-                self._cluster.tasks.ended(task, outcome)
-                status = self._cluster.tasks.status(key)
-                self._cluster.recurring.fire()  # one may have waited for the end of this run
+                status = tasks.status(key)
+                if status.state is TaskState.DEAD:  # pytest shows the log of a failing test
+                    _log.warning("task %d of handler %r is dead: %s", key, handler, status.error)
+                self._cluster.recurring.fire()  # a firing may have waited for the end of this run
                 if self.at_once:
-                    inside.later.extend(self._cluster.tasks.take_due())
-            if status.state is TaskState.DEAD:  # a test that fails shows its log, and so why
-                _log.warning("task %d of handler %r is dead: %s", key, task.handler, status.error)
-            early = early and checked_handler(task.handler) is not None  # its check was asked, the run follows
+                    inside.later.extend(tasks.take_due())
+            early = False
 
 
 def _present() -> _Inside | None:

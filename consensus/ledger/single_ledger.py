@@ -1,27 +1,36 @@
-"""The tables of the ledger in one process, without log, peers and disk: keys, unique values and marks as a group keeps them, for tests of
-programs that use it (pure).
-
-Nothing runs on another node, so there are no sessions and no claims. One thread at a time.
-"""
+"""The replicated ledger's state machine in one process, without a log, peers or a disk, for tests of applications (pure)."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol, TypeVar
 
-from quorate.consensus.ledger.bindings import Bindings
-from quorate.consensus.ledger.blocks import FIRST_KEY, Blocks
-from quorate.consensus.ledger.commands import Opcode
-from quorate.consensus.ledger.executed import Executed, Outcome
-from quorate.consensus.ledger.sessions import Sessions
+from quorate.consensus.ledger.blocks import FIRST_KEY
+from quorate.consensus.ledger.claim import Claim
+from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
+from quorate.consensus.ledger.executed import Outcome
+from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.sharded_bitmap import split
 from quorate.consensus.ledger.table import Context, Table
 
+NODE, PROPOSER = "memory", 1
+
+Answer = TypeVar("Answer", covariant=True)
+
+
+class Performable(Protocol[Answer]):
+    """An operation of `consensus/operations.py`."""
+
+    @property
+    def command(self) -> Callable[[int], list[Any]]: ...
+    @property
+    def read(self) -> Callable[[Any], Answer]: ...
+
 
 class SingleLedger:
-    """An in-memory ledger for tests, with keys, unique values and marks, but no log, peers, sessions or claims.
+    """An in-memory ledger for tests, with keys, unique values, claims and marks, but no log or peers.
 
-    It is not thread-safe.
+    It has one session, which never ends. It is not thread-safe.
 
     Args:
         tables: Custom tables, as for `KeyService`.
@@ -29,11 +38,24 @@ class SingleLedger:
     """
 
     def __init__(self, tables: Sequence[Table] = (), *, first_key: int = FIRST_KEY) -> None:
-        self._sessions = Sessions()
-        self._blocks, self._executed = Blocks(self._sessions), Executed()
+        machine = LedgerMachine(tables)
+        self._sessions, self._blocks, self._executed = machine.sessions, machine.blocks, machine.executed
+        self._bindings, self._claims = machine.bindings, machine.claims
         self._blocks.next_key = first_key
-        self._bindings = Bindings(self._blocks, self._executed)
-        self._by_opcode = {opcode: table for table in tables for opcode in table.opcodes}
+        hosted: list[Table] = [machine.claims, machine.marks, *tables]
+        self._by_opcode = {opcode: table for table in hosted for opcode in table.opcodes}
+        opening = [Opcode.OPEN_SESSION, NODE, machine.sessions.next_nonce(NODE)]
+        answers = machine.apply(encode_entry(Entry(PROPOSER, 1, 0, 0, [opening])), 1).answers
+        assert answers is not None, "a new ledger admits its first session"
+        self.session: int = answers[0]
+
+    def perform(self, operation: Performable[Answer]) -> Answer:
+        """Apply an operation on claims or marks under this ledger's session, and return its answer."""
+        return operation.read(self.command(operation.command(self.session), now_ms=0))
+
+    def claim_of(self, key: int) -> Claim | None:
+        """Return the latest claim of a key that has not been executed, or None."""
+        return self._claims.get(key)
 
     def reserve(self, count: int) -> range:
         """Reserve a block of keys.
@@ -131,5 +153,5 @@ class SingleLedger:
 
     def _context(self, now_ms: int) -> Context:
         return Context(
-            proposer=0, time_ms=now_ms, sessions=self._sessions, blocks=self._blocks, executed=self._executed
+            proposer=PROPOSER, time_ms=now_ms, sessions=self._sessions, blocks=self._blocks, executed=self._executed
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from quorate import Context, Retry, RetryLater, handler
@@ -91,3 +91,17 @@ def contract_pays(folder: str, is_paid: bool) -> None:
         note(folder, "paid")
     if noted(folder)[-1] == "tried" or is_paid:
         raise ConnectionError("nobody heard that it is paid")
+
+
+@handler(guarantee="exactly-once", check=was_paid, settle_s=0.1, retry=None)
+def contract_pays_once(folder: str, is_paid: bool) -> None:
+    note(folder, "paid" if is_paid or noted(folder) else "tried")
+    if len(noted(folder)) == 1:
+        raise ConnectionError("the answer was lost")
+
+
+@handler(retry=QUICK)
+def contract_half_a_year_later(moment: datetime, context: Context) -> datetime:
+    if context.attempt == 1:
+        raise ConnectionError("the zone has to survive a retry")
+    return moment + timedelta(days=150)

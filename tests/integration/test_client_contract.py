@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -374,6 +375,38 @@ def test_dead_tasks_are_found_and_tried_anew(client: Client, tmp_path: Path) -> 
     assert client.result(settled.new_key, WITHIN_S) == "well"
     (again,) = [one for page in client.settle_dead("retry", chosen) for one in page.tasks]
     assert again.error.startswith("was dealt with")
+
+
+@pytest.mark.parametrize(("is_paid", "notes"), [(True, ["paid"]), (False, ["tried", "paid"])])
+def test_retrying_a_dead_exactly_once_task_asks_its_check_first(
+    client: Client, tmp_path: Path, is_paid: bool, notes: list[str]
+) -> None:
+    handle = client.submit("contract_pays_once", str(tmp_path), is_paid)
+    handle.wait(WITHIN_S)
+    (settled,) = [one for page in client.settle_dead("retry", DeadFilter(keys=(handle.key,))) for one in page.tasks]
+    assert client.result(settled.new_key, WITHIN_S) is None
+    assert noted(tmp_path) == notes
+
+
+def test_a_datetime_keeps_its_time_zone_as_an_argument_and_as_a_result(client: Client) -> None:
+    summer = datetime(2026, 7, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+    later = client.submit("contract_half_a_year_later", summer).result(WITHIN_S)
+    assert (later.isoformat(), later.tzinfo) == ("2026-11-28T09:00:00+01:00", summer.tzinfo)
+
+
+def test_cancelling_a_delayed_task_frees_a_value_that_is_unique_until_the_task_ends(client: Client) -> None:
+    submit = client.options(unique="reminder", unique_for_s=0, delay_s=30 * 86_400).submit
+    first = submit("contract_nothing")
+    assert not submit("contract_nothing").is_new
+    assert first.cancel()
+    second = submit("contract_nothing")
+    assert second.is_new
+    assert second.cancel()
+
+
+def test_many_tasks_cannot_share_one_unique_value(client: Client) -> None:
+    with pytest.raises(Refused, match="the same unique to 2 tasks"):
+        client.options(unique="one").submit_many("contract_double", [(1,), (2,)])
 
 
 def test_what_ended_is_found_in_the_history_the_newest_first(world: World, client: Client) -> None:

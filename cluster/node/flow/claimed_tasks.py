@@ -11,7 +11,6 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 from typing import assert_never
 
 from quorate.cluster.engine.life.batches import distinct
@@ -29,6 +28,7 @@ from quorate.cluster.engine.life.events import (
     Succeeded,
     Tick,
 )
+from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_as, retry_record
 from quorate.cluster.engine.life.fast_path_events import Drop, Ending, Way
 from quorate.cluster.engine.life.instructions import (
     Check,
@@ -48,33 +48,22 @@ from quorate.cluster.engine.life.instructions import (
     StoreRetry,
 )
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
-from quorate.cluster.engine.life.retry_record import PROMISED, Retrying, to_be_claimed
+from quorate.cluster.engine.life.retry_record import Retrying, to_be_claimed
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.kafka.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.parked_record import encode_parked
 from quorate.cluster.values.records import RecordPlace
 from quorate.cluster.values.topics import LANES, dead_topic, parked_topic, results_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
-from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task, fault_of
+from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
 
 LEASE_ENDS_S = 2.0  # before the end: time to interrupt what runs, then to kill it
 KILL_AFTER_S = 1.0
 
-ENDINGS = {
-    Status.FAILED: Ending.FAILED,
-    Status.TIMED_OUT: Ending.FAILED,
-    Status.UNKNOWN_HANDLER: Ending.MISSING,
-    Status.CANCELLED: Ending.CANCELLED,
-    Status.DIED: Ending.DIED,
-    Status.LOST: Ending.LOST,
-    Status.RETURNED: Ending.RETURNED,
-    Status.EXPIRED: Ending.EXPIRED,
-}
 ToStore = StoreResults | StoreRetry | StoreDead | StoreCopy
 
 
@@ -199,33 +188,14 @@ class ClaimedTasks:
 
     def _ending(self, outcome: Outcome, record: Record) -> Ended:
         key, ending = outcome.key, ENDINGS[outcome.status]
-        error = outcome.error or ""
-        way: Way | None = None
         if ending in (Ending.RETURNED, Ending.MISSING):
             way = self._way_again(record.place, key, record.value, decode_envelope(record.value))
-            if ending is Ending.MISSING and way is None:
-                ending = Ending.FAILED  # only some of its workers have the handler
-        match ending:
-            case Ending.FAILED | Ending.DIED:
-                self._notes.failed(key, outcome.wall_s)
-                if outcome.traceback:
-                    error = f"{error}\n{outcome.traceback}"
-                fault = fault_of(outcome)
-                verdict = self._retrying.judge(decode_envelope(record.value), fault, error)
-                return Ended(
-                    key,
-                    ending,
-                    error,
-                    verdict.after_s,
-                    verdict.rule,
-                    verdict.reason,
-                    fault.classes,
-                    fault.next_arguments,
-                )
-            case Ending.RETURNED | Ending.MISSING:
+            if way is not None or ending is Ending.RETURNED:
                 return Ended(key, Ending.CANCELLED if isinstance(way, Drop) else ending)
-            case _:
-                return Ended(key, ending, error)
+            ending = Ending.FAILED  # only some of its workers have the handler
+        if ending in (Ending.FAILED, Ending.DIED):
+            self._notes.failed(key, outcome.wall_s)
+        return ended_as(ending, outcome, record, self._retrying)
 
     def _note(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
         """For the history. Of a run without a claim it was the first attempt."""
@@ -320,18 +290,7 @@ class ClaimedTasks:
                     error=instruction.error,
                     after_s=instruction.after_s,
                 )
-                promised = {PROMISED: record.terms.guarantee.value}
-                forward = self._retrying.retry(
-                    replace(envelope, options={**envelope.options, **promised}),
-                    record.place.priority,
-                    attempt=instruction.attempt,
-                    after_s=instruction.after_s,
-                    rule=instruction.rule if instruction.is_counted else None,
-                    error=instruction.error,
-                    now_ms=now_ms,
-                    deaths=instruction.deaths,
-                    next_arguments=instruction.next_arguments,
-                )
+                forward = retry_record(instruction, record, self._retrying, now_ms)
                 topic, value = forward.topic, forward.value
             case StoreDead():
                 self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
@@ -342,15 +301,7 @@ class ClaimedTasks:
                     attempt=instruction.attempt,
                     error=instruction.reason,
                 )
-                attempts = self._retrying.attempts(envelope, instruction.attempt, instruction.error, now_ms)
-                topic = dead_topic(self._prefix)
-                value = encode_dead(
-                    instruction.reason,
-                    record.value,
-                    attempts=attempts,
-                    topic=record.place.topic,
-                    classes=instruction.classes,
-                )
+                topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retrying, now_ms)
             case StoreCopy():
                 self.counters["parked"] += 1
                 topic = parked_topic(self._prefix)

@@ -10,13 +10,14 @@ from collections.abc import Mapping, Sequence
 
 from quorate.cluster.engine.life import events as claims
 from quorate.cluster.engine.life.claimed_task import Record
+from quorate.cluster.engine.life.failed_runs import ENDINGS
 from quorate.cluster.engine.life.fast_path import Entry
 from quorate.cluster.engine.life.fast_path_events import LEVELS, Done, Ending, Ran
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import answered_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
-from quorate.cluster.node.flow.claimed_tasks import ENDINGS, ClaimedTasks
+from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
 from quorate.cluster.node.flow.run_notes import LONG_S, RunNotes
 from quorate.cluster.values.envelope import decode_envelope

@@ -46,6 +46,7 @@ CORES = (
     "cluster/celery/task_options.py",
     "cluster/chaos/history.py",
     "cluster/chaos/judges.py",
+    "cluster/testing/delivery.py",
     "cluster/testing/memory_cluster.py",
     "cluster/testing/memory_dead.py",
     "cluster/testing/memory_schedules.py",

@@ -1,0 +1,65 @@
+"""Turns a failed run into the event that `TaskLife` expects, and its instructions into retry and dead-letter records (pure).
+
+The node and `quorate.testing` both use these functions.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.fast_path_events import Ending, Forward
+from quorate.cluster.engine.life.instructions import StoreDead, StoreRetry
+from quorate.cluster.engine.life.retry_record import PROMISED, Retrying
+from quorate.cluster.values.dead_record import encode_dead
+from quorate.cluster.values.envelope import decode_envelope
+from quorate.executor import Outcome, Status, fault_of
+
+ENDINGS = {
+    Status.FAILED: Ending.FAILED,
+    Status.TIMED_OUT: Ending.FAILED,
+    Status.UNKNOWN_HANDLER: Ending.MISSING,
+    Status.CANCELLED: Ending.CANCELLED,
+    Status.DIED: Ending.DIED,
+    Status.LOST: Ending.LOST,
+    Status.RETURNED: Ending.RETURNED,
+    Status.EXPIRED: Ending.EXPIRED,
+}
+
+
+def ended_as(ending: Ending, outcome: Outcome, record: Record, retrying: Retrying) -> Ended:
+    """Describe a run that did not succeed, with the retry policy's decision if it failed or its process died."""
+    error = outcome.error or ""
+    if ending not in (Ending.FAILED, Ending.DIED):
+        return Ended(outcome.key, ending, error)
+    if outcome.traceback:
+        error = f"{error}\n{outcome.traceback}"
+    fault = fault_of(outcome)
+    verdict = retrying.judge(decode_envelope(record.value), fault, error)
+    return Ended(
+        outcome.key, ending, error, verdict.after_s, verdict.rule, verdict.reason, fault.classes, fault.next_arguments
+    )
+
+
+def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, now_ms: int) -> Forward:
+    """Return the record of the next attempt, and the delay topic for it."""
+    envelope = decode_envelope(record.value)
+    return retrying.retry(
+        replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
+        record.place.priority,
+        attempt=instruction.attempt,
+        after_s=instruction.after_s,
+        rule=instruction.rule if instruction.is_counted else None,
+        error=instruction.error,
+        now_ms=now_ms,
+        deaths=instruction.deaths,
+        next_arguments=instruction.next_arguments,
+    )
+
+
+def dead_record(instruction: StoreDead, record: Record, retrying: Retrying, now_ms: int) -> bytes:
+    """Return the task's record for the dead-letter queue, with the history of its attempts."""
+    attempts = retrying.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
+    return encode_dead(
+        instruction.reason, record.value, attempts=attempts, topic=record.place.topic, classes=instruction.classes
+    )

@@ -1,0 +1,93 @@
+"""Drives the node's lifecycle core, `TaskLife`, for one record of an in-memory cluster (pure).
+
+The core decides everything: claims, checks, retries, dead-lettering and doubt. This module only answers its instructions, immediately and
+from a real ledger. The core's timers (a check's settling time, and the pauses between checks that cannot tell) run on a private clock that
+jumps ahead, so a test never waits for them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Container
+from typing import assert_never
+
+from quorate.cluster.engine.life import events, instructions
+from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.fast_path_events import Ending
+from quorate.cluster.engine.life.task_life import TaskLife
+from quorate.consensus import SingleLedger, operations
+from quorate.executor import Answer, Task
+
+ToKeep = instructions.StoreResults | instructions.StoreRetry | instructions.StoreDead | instructions.Doubt
+
+
+class Delivery:
+    """One record, from its arrival until the core has finished with it.
+
+    `keep` stores what a node would store in Kafka. `unwanted` holds the keys that are being cancelled.
+    `pending` is the run or check that the core is waiting for, if any.
+    """
+
+    def __init__(
+        self, record: Record, ledger: SingleLedger, keep: Callable[[ToKeep, Record], None], unwanted: Container[int]
+    ) -> None:
+        self.record, self._ledger, self._keep = record, ledger, keep
+        self._life, self._now = TaskLife(), 0.0
+        self.pending: Task | None = None
+        self.is_check = False
+        self.handle(events.SessionOpened(session=ledger.session))
+        self.handle(events.Unwanted(keys=unwanted))
+        self.handle(events.Arrived(records=[record]))
+
+    def finish(self, event: events.Succeeded | events.Endings | events.CheckAnswered) -> None:
+        """Report the end of the pending run or check."""
+        self.pending = None
+        self.handle(event)
+
+    def abort(self) -> None:
+        """Report that the pending run or check was cut off, as when its worker is lost."""
+        key = self.record.task.key
+        self.handle(events.Stopping())
+        if self.is_check:
+            self.finish(events.CheckAnswered(key=key, answer=Answer.UNKNOWN))
+        else:
+            self.finish(events.Endings(endings=[Ended(key, Ending.LOST)]))
+
+    def handle(self, event: events.Event) -> None:
+        """Pass an event to the core, and continue until it waits for a run or has finished."""
+        queue = deque([event])
+        while queue:
+            answers = map(self._carry_out, self._life.handle(queue.popleft(), self._now))
+            queue.extend(answer for answer in answers if answer is not None)
+            if not queue and self.pending is None and (due := self._life.next_due()) is not None:
+                self._now = due
+                queue.append(events.Tick())
+
+    def _carry_out(self, instruction: instructions.Instruction) -> events.Event | None:
+        perform, keys = self._ledger.perform, [self.record.task.key]
+        match instruction:
+            case instructions.Claim(pairs=pairs):
+                return events.Claimed(keys=keys, answers=perform(operations.claim(pairs)))
+            case instructions.Release(pairs=pairs):
+                return events.ReleaseAnswered(keys=keys, owns=perform(operations.release(pairs)))
+            case instructions.Fail(pairs=pairs):
+                return events.FailAnswered(keys=keys, owns=perform(operations.fail(pairs)))
+            case instructions.Execute(pairs=pairs, outcome=outcome):
+                return events.Executed(keys=keys, answers=perform(operations.execute(pairs, outcome)))
+            case instructions.Doubt(why=why):
+                self._keep(instruction, self.record)
+                return events.DoubtAnswered(keys=keys, doubted=set(perform(operations.doubt(keys, why))))
+            case instructions.StoreResults() | instructions.StoreRetry() | instructions.StoreDead():
+                self._keep(instruction, self.record)
+                return events.Kept(keys=keys)
+            case instructions.StoreCopy():  # the record itself stays queued, so no parked copy is needed
+                return events.Kept(keys=keys)
+            case instructions.Run(tasks=tasks) | instructions.Check(tasks=tasks):
+                [self.pending], self.is_check = tasks, isinstance(instruction, instructions.Check)
+            case instructions.Complete():
+                pass  # there are no offsets
+            case instructions.Stop() | instructions.ExecuteUnclaimed():
+                raise AssertionError(f"{instruction}: in memory every run is claimed, and the session never ends")
+            case _:
+                assert_never(instruction)
+        return None
