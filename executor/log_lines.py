@@ -10,6 +10,7 @@ import logging
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from quorate.executor.printable import printable, printable_json
 from quorate.executor.task import LogForm
 
 TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
@@ -26,6 +27,9 @@ class LoggedTask(NamedTuple):
 
 
 class TextLines(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return printable(super().format(record))
+
     def formatMessage(self, record: logging.LogRecord) -> str:
         task = getattr(record, "task", None)
         if isinstance(task, LoggedTask):
@@ -49,7 +53,7 @@ class JsonLines(logging.Formatter):
             fields["exception"] = self.formatException(record.exc_info)
         if record.stack_info:
             fields["stack"] = record.stack_info
-        return json.dumps(fields, ensure_ascii=False, default=str)
+        return printable_json(json.dumps(fields, ensure_ascii=False, default=str))
 
 
 def lines_of(form: LogForm) -> logging.Formatter:

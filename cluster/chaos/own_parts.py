@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from quorate.cluster.chaos.workload import HANDLERS
-from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import no_handler
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor import Executor, ExecutorError, Handler
@@ -38,9 +39,9 @@ def own_settings(file: Path) -> tuple[NodeSettings, list[str]]:
     taken: dict[str, Any] = {}
     for name in found.keys() & TAKEN:
         try:
-            taken[name] = TAKEN[name](found[name])
-        except ValueError:
-            number = "a whole number" if TAKEN[name] is int else "a number"
+            taken[name] = parse_duration(found[name], name) if name.endswith("_s") else TAKEN[name](found[name])
+        except (ValueError, Refused):
+            number = "a whole number" if TAKEN[name] is int else "a number of seconds, or a duration such as 5m"
             raise SettingsError(f"--config {file}: {name} is {found[name]!r}, and must be {number}") from None
     return replace(DEFAULTS, **taken).checked(), sorted({name.partition(".")[0] for name in found.keys() - TAKEN})
 

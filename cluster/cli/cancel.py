@@ -10,9 +10,9 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE, JsonOption, TimeoutOption, print_json
-from quorate.cluster.cli.status import SomeKeysArgument
+from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE, JsonOption, SomeKeysArgument, TimeoutOption
 from quorate.cluster.cli.task_file import submitted_keys
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import Cancellation, CancelState
@@ -47,10 +47,10 @@ def cancel(
 def _say(answers: list[Cancellation]) -> None:
     told = answers if len(answers) <= TOLD_MAX else [one for one in answers if not one][:TOLD_MAX]
     for one in told:
-        typer.echo(sentence(one))
+        echo(sentence(one))
     if len(answers) > TOLD_MAX:
         counts = Counter(one.state for one in answers)
-        typer.echo(", ".join(f"{counts[state]} {state.value}" for state in CancelState if counts[state]))
+        echo(", ".join(f"{counts[state]} {state.value}" for state in CancelState if counts[state]))
 
 
 def sentence(one: Cancellation) -> str:

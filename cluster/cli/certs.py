@@ -7,7 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, ending, print_json
+from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, ending
+from quorate.cluster.cli.terminal import echo, print_json
 
 FolderOption = Annotated[Path, typer.Option("--dir", help="Where the authority is and certificates are written.")]
 OverwriteOption = Annotated[bool, typer.Option("--overwrite", help="Replace what is there.")]
@@ -76,6 +77,6 @@ def _say(made: Any, json_output: bool, next_step: str) -> None:
             }
         )
         return
-    typer.echo(f"{'replaced' if made.replaced else 'made'} {made.certificate}, valid until {made.expires:%Y-%m-%d}")
-    typer.echo(f"{'replaced' if made.replaced else 'made'} {made.key}, its private key")
-    typer.echo(next_step)
+    echo(f"{'replaced' if made.replaced else 'made'} {made.certificate}, valid until {made.expires:%Y-%m-%d}")
+    echo(f"{'replaced' if made.replaced else 'made'} {made.key}, its private key")
+    echo(next_step)

@@ -17,6 +17,7 @@ import typer
 
 from quorate.cluster.cli.module_path import look_here_too
 from quorate.cluster.cli.outcome import ending, one_sentence
+from quorate.cluster.cli.terminal import echo
 from quorate.cluster.local.dev_broker import BrokerError
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError
 from quorate.executor import Guarantee
@@ -90,7 +91,7 @@ def chaos(
 
     if summary is not None:
         with one_sentence():
-            typer.echo(summary_of(read_runs(summary)))
+            echo(summary_of(read_runs(summary)))
         return
     order = Order(
         seed=secrets.randbelow(SEEDS) if seed is None else seed,
@@ -115,9 +116,9 @@ def chaos(
         order = _completed(order, acks)
         folder = _folder(keep)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # of a cancelled CI job: the cluster must end too
-    typer.echo(f"seed {order.seed}; everything is in {folder}", err=True)
+    echo(f"seed {order.seed}; everything is in {folder}", err=True)
     try:
-        verdict = Verdict(order=order, history=run_chaos(order, folder, lambda line: typer.echo(line, err=True)))
+        verdict = Verdict(order=order, history=run_chaos(order, folder, lambda line: echo(line, err=True)))
         page = write_story(folder, verdict)
         if log is not None:
             add_run(log, verdict)
@@ -127,11 +128,11 @@ def chaos(
         raise ending(str(error) or "stopped by you", EXIT_NOT_RUN) from None
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
         raise ending(f"it could not be run: {error}", EXIT_NOT_RUN) from None
-    typer.echo(json_text.dumps(verdict.as_json()) if json else verdict.as_text())
+    echo(json_text.dumps(verdict.as_json()) if json else verdict.as_text())
     if verdict.is_kept:  # else topics and ledgers are evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
     if keep or not verdict.is_kept:
-        typer.echo(f"what happened: {page}", err=True)
+        echo(f"what happened: {page}", err=True)
     raise typer.Exit(0 if verdict.is_kept else EXIT_BROKEN)
 
 
@@ -147,9 +148,7 @@ def _completed(order: Order, acks: Acks | None) -> Order:
         raise SettingsError("--witness tells of the effects of your own handler: name its module by --handlers")
     settings, left_out = own_settings(order.config) if order.config else (order.settings, [])
     if left_out:
-        typer.echo(
-            f"not taken from {order.config}, as the run has a cluster of its own: {', '.join(left_out)}", err=True
-        )
+        echo(f"not taken from {order.config}, as the run has a cluster of its own: {', '.join(left_out)}", err=True)
     order = replace(order, settings=replace(settings, acks=acks.value) if acks else settings)
     if not order.module:
         return order
@@ -186,10 +185,10 @@ def _print_plan(order: Order, as_json: bool) -> None:
         for one in order.plan()
     ]
     if as_json:
-        typer.echo(json_text.dumps({"seed": order.seed, "faults": planned}))
+        echo(json_text.dumps({"seed": order.seed, "faults": planned}))
         return
-    typer.echo(f"seed {order.seed}")
+    echo(f"seed {order.seed}")
     for one in order.plan():
         hit = ", ".join(names[place] for place in one.places)
         meanwhile = f"  while {one.maintenance}" if one.maintenance else ""
-        typer.echo(f"{one.at_s:7.1f} s  {one.kind:<38} for {one.lasts_s:4.1f} s  {hit}{meanwhile}")
+        echo(f"{one.at_s:7.1f} s  {one.kind:<38} for {one.lasts_s:4.1f} s  {hit}{meanwhile}")

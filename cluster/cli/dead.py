@@ -19,8 +19,9 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.known_handlers import HandlerOption
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, moment, plain, print_json, print_table
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, ending, moment
 from quorate.cluster.cli.past_times import past_ms
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
@@ -44,8 +45,6 @@ OutcomeOption = Annotated[
     str, typer.Option("--outcome", metavar="dead|abandoned", help="Abandoned: at-most-once, may have run.")
 ]
 AllOption = Annotated[bool, typer.Option("--all", help="All of them, where no KEY and no filter is given.")]
-YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask.")]
-WhoOption = Annotated[str | None, typer.Option("--who", help="Who is recorded; default: you@this-host.")]
 
 dead = typer.Typer(no_args_is_help=True, help="Show, retry and discard tasks that failed for good.")
 
@@ -154,12 +153,12 @@ def _settle(client: Client, verb: str, chosen: DeadFilter, who: str | None, json
     if json_output:
         print_json({"verb": verb, "done": [asdict(one) for one in done], "failed": [asdict(one) for one in failed]})
     else:
-        typer.echo(f"{len(done)} {'submitted again' if verb == 'retry' else 'discarded'}")
+        echo(f"{len(done)} {'submitted again' if verb == 'retry' else 'discarded'}")
         if verb == "retry":
             for one in done if chosen.keys else ():
-                typer.echo(f"{one.key} is now {one.new_key}")
+                echo(f"{one.key} is now {one.new_key}")
         for one in failed[:ERRORS_SHOWN]:
-            typer.echo(f"{one.key or one.place}: {one.error}")
+            echo(f"{one.key or one.place}: {one.error}")
     found = {str(one.key) for one in (*done, *failed)} | {one.place for one in (*done, *failed)}
     missing = [str(name) for name in (*chosen.keys, *chosen.places) if str(name) not in found]
     if missing:
@@ -237,7 +236,7 @@ def _name(one: DeadView) -> str:
 
 
 def _first_line(text: str) -> str:
-    return next(iter(plain(text).strip().splitlines()), "")
+    return next(iter(text.strip().splitlines()), "")
 
 
 def _described(one: DeadView) -> dict[str, Any]:
@@ -245,23 +244,21 @@ def _described(one: DeadView) -> dict[str, Any]:
 
 
 def _say(one: DeadView) -> None:
-    typer.echo(f"{_name(one)} {one.handler} {one.kind}".rstrip() + (f": {one.settled}" if one.settled else ""))
+    echo(f"{_name(one)} {one.handler} {one.kind}".rstrip() + (f": {one.settled}" if one.settled else ""))
     if one.key:
-        typer.echo(
-            f"  submitted {moment(one.submitted_ms)}, {one.outcome or 'dead'} {moment(one.died_ms)}, at {one.place}"
-        )
+        echo(f"  submitted {moment(one.submitted_ms)}, {one.outcome or 'dead'} {moment(one.died_ms)}, at {one.place}")
     if one.retry_of:
-        typer.echo(f"  a retry of {one.retry_of}")
+        echo(f"  a retry of {one.retry_of}")
     if one.arguments is not None:
-        typer.echo(f"  arguments {arguments(one.arguments)}")
+        echo(f"  arguments {arguments(one.arguments)}")
     say_attempts(one.attempts)
-    for line in plain(one.error).strip().splitlines():
-        typer.echo(f"  {line}")
+    for line in one.error.strip().splitlines():
+        echo(f"  {line}")
 
 
 def say_attempts(attempts: Iterable[AttemptView]) -> None:
     for run in attempts:
-        typer.echo(f"  attempt {run.attempt}, {moment(run.at_ms)}, on {run.node}: {_first_line(run.error)}")
+        echo(f"  attempt {run.attempt}, {moment(run.at_ms)}, on {run.node}: {_first_line(run.error)}")
 
 
 def arguments(encoded: bytes | None) -> Any:

@@ -34,6 +34,7 @@ from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.topics import all_topics, task_topics
+from quorate.executor.printable import printable
 
 PREFIX = "quorate"
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
@@ -185,7 +186,9 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
         executed = [status.key for status in statuses if status.state in (TaskState.DONE, TaskState.DEAD)]
         dead = [status for status in statuses if status.state is TaskState.DEAD]
         for status in dead[:DEAD_SHOWN_MAX]:
-            notes.print(f"[red]Task {status.key} is dead:[/red] {escape(status.error or '')}", soft_wrap=True)
+            notes.print(
+                f"[red]Task {status.key} is dead:[/red] {escape(printable(status.error or ''))}", soft_wrap=True
+            )
         return Report(
             files=len(files),
             verdict=judge(

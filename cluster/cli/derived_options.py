@@ -1,6 +1,7 @@
 """Options of a command that derive from the fields of a settings class: name, type, default, help and environment variable (pure).
 
-A field without `help` has no option. Tuples are given as comma-separated text, as in an environment variable.
+A field without `help` has no option. Tuples are given as comma-separated text, as in an environment variable. A field whose name
+ends in `_s` takes a duration.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from inspect import Parameter, Signature, signature
 from typing import Annotated, Any, get_type_hints
 
 import typer
+
+from quorate.cluster.cli.outcome import duration_option
 
 
 def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[..., None]]:
@@ -44,9 +47,9 @@ def _parameters(shown: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Para
         if isinstance(default, tuple):
             hint, default = str, ",".join(default)
         flag = f"--{one.name.replace('_', '-')}"
-        option = typer.Option(
-            flag, envvar=one.metadata.get("env", f"QUORATE_{one.name.upper()}"), help=one.metadata["help"]
-        )
+        variable, help = one.metadata.get("env", f"QUORATE_{one.name.upper()}"), one.metadata["help"]
+        make_option: Callable[..., Any] = duration_option if one.name.endswith("_s") else typer.Option
+        option = make_option(flag, envvar=variable, help=help)
         yield Parameter(
             one.name,
             Parameter.KEYWORD_ONLY,

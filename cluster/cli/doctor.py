@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, plain, print_json
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
 from quorate.cluster.values.errors import Unavailable
@@ -37,9 +38,9 @@ def say(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_ou
         print_json(told)
     else:
         for one in findings:
-            typer.echo(f"{'wrong' if one.is_wrong else 'watch'}  {one.about}: {plain(one.sentence)}")
+            echo(f"{'wrong' if one.is_wrong else 'watch'}  {one.about}: {one.sentence}")
         wrong = sum(one.is_wrong for one in findings)
         result = f"{wrong} wrong, {len(findings) - wrong} to watch" if findings else "nothing is wrong"
-        typer.echo(f"looked at {', '.join(one.node for one in machines)}: {result}")
+        echo(f"looked at {', '.join(one.node for one in machines)}: {result}")
     if not is_well:
         raise typer.Exit(EXIT_FAILED)

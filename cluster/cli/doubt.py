@@ -11,16 +11,21 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.dead import arguments, say_attempts
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, moment, print_json, print_table
+from quorate.cluster.cli.outcome import (
+    EXIT_FAILED,
+    JsonOption,
+    KeysArgument,
+    SomeKeysArgument,
+    WhoOption,
+    ending,
+    moment,
+)
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import DoubtView
 
 ERRORS_SHOWN = 5
-KeysArgument = Annotated[list[int], typer.Argument(min=1, max=2**63 - 1, metavar="KEY..", show_default=False)]
-SomeKeysArgument = Annotated[
-    list[int] | None, typer.Argument(min=1, max=2**63 - 1, metavar="[KEY..]", show_default=False)
-]
 
 doubt = typer.Typer(no_args_is_help=True, help="Show and decide about tasks whose effect is unknown.")
 
@@ -79,7 +84,7 @@ def resolve_doubts(
     why: Annotated[
         str, typer.Option("--why", metavar="TEXT", help="Instead of KEYs: all with this text in their reason.")
     ] = "",
-    who: Annotated[str | None, typer.Option("--who", help="Who is recorded; default: you@this-host.")] = None,
+    who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
     """Decide about keys in doubt. Look at the world outside first: nobody checks this word."""
@@ -98,9 +103,9 @@ def resolve_doubts(
         print_json({"decision": decision, "keys": decided, "failed": [asdict(view) for view in failed]})
     else:
         said = "are executed" if executed else "may run again"
-        typer.echo(f"{len(views) - len(failed)} keys {said}")
+        echo(f"{len(views) - len(failed)} keys {said}")
         for view in failed[:ERRORS_SHOWN]:
-            typer.echo(view.error)
+            echo(view.error)
     if failed:
         raise ending(f"{len(failed)} keys were left as they are: {failed[0].error}", EXIT_FAILED)
 
@@ -146,13 +151,13 @@ def _described(one: DoubtView) -> dict[str, Any]:
 
 
 def _say(one: DoubtView) -> None:
-    typer.echo(f"{one.key} {one.handler} {one.kind}".rstrip())
+    echo(f"{one.key} {one.handler} {one.kind}".rstrip())
     is_open = "which is open" if one.session_open else "which is closed"
-    typer.echo(f"  attempt {one.attempt} by session {one.session} of {one.node or 'a node that is gone'}, {is_open}")
+    echo(f"  attempt {one.attempt} by session {one.session} of {one.node or 'a node that is gone'}, {is_open}")
     since = f" (in doubt since {moment(one.since_ms)})" if one.since_ms else ""
-    typer.echo(f"  the check: {one.why}{since}")
+    echo(f"  the check: {one.why}{since}")
     if one.submitted_ms:
-        typer.echo(f"  submitted {moment(one.submitted_ms)}")
+        echo(f"  submitted {moment(one.submitted_ms)}")
     if one.arguments is not None:
-        typer.echo(f"  arguments {arguments(one.arguments)}")
+        echo(f"  arguments {arguments(one.arguments)}")
     say_attempts(one.attempts)

@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import JsonOption, one_sentence, print_json
+from quorate.cluster.cli.outcome import JsonOption, one_sentence
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.local.local_cluster import LocalCluster
 
 
@@ -20,4 +21,4 @@ def down(
         if json_output:
             print_json({"ended": ended})
         else:
-            typer.echo(f"ended: {', '.join(ended) or 'nothing was running'}")
+            echo(f"ended: {', '.join(ended) or 'nothing was running'}")

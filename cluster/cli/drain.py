@@ -8,7 +8,8 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, TimeoutOption, print_json
+from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import DrainState
 
@@ -41,7 +42,7 @@ def drain(
     if json_output:
         print_json({"node": node, "drained": not undo, "drain": state})
     else:
-        typer.echo(sentence)
+        echo(sentence)
 
 
 def _await_empty(client: Client, node: str, timeout_s: float) -> str:

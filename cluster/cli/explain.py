@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
-from typing import Annotated
-
-import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, moment, plain, print_json, seconds
+from quorate.cluster.cli.outcome import JsonOption, KeyArgument, moment, seconds
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
@@ -18,23 +16,19 @@ WORDS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "came in d
 
 
 @asks
-def explain(
-    client: Client,
-    key: Annotated[int, typer.Argument(min=1, max=2**63 - 1, show_default=False)],
-    json_output: JsonOption = False,
-) -> None:
+def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
     """Say why a task has not run yet, or ran twice, and what happened to it since it was accepted."""
     view = client.explain(key)
     if json_output:
         print_json(asdict(view))
         return
-    typer.echo(" ".join(filter(None, (str(key), plain(view.handler), view.state))))
+    echo(" ".join(filter(None, (str(key), view.handler, view.state))))
     for why in view.whys:
-        typer.echo(f"  {plain(why.sentence)}")
+        echo(f"  {why.sentence}")
     if story := list(_story(view)):
-        typer.echo("what happened")
+        echo("what happened")
         for at_ms, line in story:
-            typer.echo(f"  {moment(at_ms)}  {plain(line)}")
+            echo(f"  {moment(at_ms)}  {line}")
 
 
 def _story(view: ExplainView) -> Iterator[tuple[int, str]]:

@@ -12,8 +12,8 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.limit import WhoOption
-from quorate.cluster.cli.outcome import JsonOption, moment, print_json, print_table
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, WhoOption, moment
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import HandlersView
@@ -34,7 +34,7 @@ def list_handlers(client: Client, json_output: JsonOption = False) -> None:
     """Show the sources of handlers of the nodes that answer, the tasks that wait for handlers that no node has, and renames."""
     views = client.handlers()
     if not views:
-        raise Unavailable("no node answers: check the addresses, or start them with `quorate up`")
+        raise Unavailable(NO_NODE)
     _show(views, json_output)
 
 
@@ -51,7 +51,7 @@ def reload(
         _show(views, json_output)
     else:
         names = ", ".join(view.node for view in views)
-        typer.echo(f"being loaded on {names}: `quorate handlers list` tells what becomes of it")
+        echo(f"being loaded on {names}: `quorate handlers list` tells what becomes of it")
 
 
 @handlers.command()
@@ -63,7 +63,7 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
         names = ", ".join(sorted(known)) or "none"
         raise Refused(f"no node has a source of handlers named {source!r}; there are: {names}")
     client.pause(f"source:{source}", who=who)
-    typer.echo(f"{source} is disabled: its tasks wait until `quorate handlers enable {source}`")
+    echo(f"{source} is disabled: its tasks wait until `quorate handlers enable {source}`")
 
 
 @handlers.command()
@@ -71,7 +71,7 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
 def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
     """Load a disabled source again."""
     client.resume(f"source:{source}", who=who)
-    typer.echo(f"{source} is enabled")
+    echo(f"{source} is enabled")
 
 
 @handlers.command()
@@ -80,11 +80,9 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
     """Run what waits for OLD, which no node has, as NEW, and so whatever is still submitted as OLD."""
     count = {one.handler: one.tasks for one in client.rename_handler(old, new, who=who).waiting}.get(old, 0)
     if old in {handler for view in client.handlers() for one in view.sources for handler in one.handlers}:
-        typer.echo(f"{old} is {new} as soon as no node has {old} any more; until then its tasks run there")
+        echo(f"{old} is {new} as soon as no node has {old} any more; until then its tasks run there")
     else:
-        typer.echo(
-            f"{old} is {new} from now on, for {count} tasks that wait too: `quorate handlers unrename {old}` ends it"
-        )
+        echo(f"{old} is {new} from now on, for {count} tasks that wait too: `quorate handlers unrename {old}` ends it")
 
 
 @handlers.command()
@@ -92,7 +90,7 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
 def unrename(client: Client, old: OldArgument, who: WhoOption = None) -> None:
     """Take a rename back. Tasks that were renamed meanwhile stay so."""
     client.unrename_handler(old, who=who)
-    typer.echo(f"{old} is {old} again")
+    echo(f"{old} is {old} again")
 
 
 def _show(views: Sequence[HandlersView], json_output: bool) -> None:
@@ -110,13 +108,13 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
     print_table(table)
     best = max(views, key=lambda view: view.is_all_waiting)
     for waits in best.waiting:
-        typer.echo(
+        echo(
             f"{waits.tasks} tasks wait for {waits.handler}, which no node has: `quorate handlers rename {waits.handler} NEW`, or "
             f"`quorate purge handler:{waits.handler}`"
         )
     if not best.is_all_waiting:
-        typer.echo("not all that waits was looked through yet: there may be more tasks whose handler no node has")
+        echo("not all that waits was looked through yet: there may be more tasks whose handler no node has")
     for made in best.renames:
-        typer.echo(
+        echo(
             f"{made.old} is {made.new}, says {made.who} ({moment(made.at_ms)}): `quorate handlers unrename {made.old}`"
         )

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.outcome import client_for
+from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.refusals import no_handler
@@ -35,7 +36,7 @@ def warn_if_unknown(client: Client, name: str) -> None:
     """It may come later, or be gone; but a typing error should not pass in silence."""
     known = _known(client)
     if name not in known:
-        typer.echo(no_handler(name, known, "now"), err=True)
+        echo(no_handler(name, known, "now"), err=True)
 
 
 def _known(client: Client) -> set[str]:

@@ -7,7 +7,8 @@ from dataclasses import asdict
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, print_json, print_table, seconds
+from quorate.cluster.cli.outcome import JsonOption, seconds
+from quorate.cluster.cli.terminal import print_json, print_table
 from quorate.cluster.client.client import Client
 
 

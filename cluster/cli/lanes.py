@@ -10,7 +10,8 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, moment, print_json, print_table, seconds
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, moment, seconds
+from quorate.cluster.cli.terminal import print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import BacklogView, LanesView
@@ -28,7 +29,7 @@ def lanes(
     """Show the lanes and runners of the nodes that answer."""
     views = client.lanes(with_reasons=why)
     if not views:
-        raise Unavailable("no node answers: check the addresses, or start them with `quorate up`")
+        raise Unavailable(NO_NODE)
     if json_output:
         print_json([asdict(view) for view in views])
         return

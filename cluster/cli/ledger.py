@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import JsonOption, moment, one_sentence, print_json, seconds
+from quorate.cluster.cli.outcome import JsonOption, YesOption, moment, one_sentence, seconds
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.consensus.errors import ConsensusError
@@ -57,7 +58,7 @@ def restore(
     ] = "",
     kafka_config: Annotated[Path | None, typer.Option(help="As of the node.", envvar="QUORATE_KAFKA_CONFIG")] = None,
     prefix: Annotated[str, typer.Option(help="As of the node.", envvar="QUORATE_PREFIX")] = "quorate",
-    is_sure: Annotated[bool, typer.Option("--yes", help="Do not ask.")] = False,
+    is_sure: YesOption = False,
 ) -> None:
     """Let one node go on alone, when a majority of the disks is lost for good.
 
@@ -82,10 +83,8 @@ def restore(
             moved = found.begin_anew(target, listen)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None
-    typer.echo(f"{target} is ready{f'; what was there is in {moved}' if moved else ''}")
-    typer.echo(
-        f"now start {listen} as always, then the others with new directories and --join, and `quorate member add`"
-    )
+    echo(f"{target} is ready{f'; what was there is in {moved}' if moved else ''}")
+    echo(f"now start {listen} as always, then the others with new directories and --join, and `quorate member add`")
 
 
 def _read(path: Path) -> StoredLedger:
@@ -115,9 +114,9 @@ def _tell(found: StoredLedger, *, json_output: bool) -> None:
         print_json({**names, **numbers})
         return
     age = seconds(max(0.0, time.time() - found.time_ms / 1000))
-    typer.echo(f"ledger of {found.node}, members {', '.join(found.members)}")
-    typer.echo(f"ends with entry {found.index:,} of {moment(found.time_ms)}, {age} ago")
-    typer.echo(
+    echo(f"ledger of {found.node}, members {', '.join(found.members)}")
+    echo(f"ends with entry {found.index:,} of {moment(found.time_ms)}, {age} ago")
+    echo(
         f"{numbers['executed']:,} tasks executed, keys given out below {numbers['keys_given_out_below']:,}, "
         f"{numbers['unique_values']:,} unique values"
     )
@@ -125,11 +124,11 @@ def _tell(found: StoredLedger, *, json_output: bool) -> None:
 
 def _tell_tasks(tasks: Counter[str]) -> None:
     if not tasks:
-        typer.echo("in Kafka no task waits that this ledger does not know as executed")
+        echo("in Kafka no task waits that this ledger does not know as executed")
         return
-    typer.echo(f"{tasks.total():,} tasks in Kafka are not executed by this ledger, and will run:")
+    echo(f"{tasks.total():,} tasks in Kafka are not executed by this ledger, and will run:")
     for handler, count in tasks.most_common():
-        typer.echo(f"  {count:>9,}  {handler}")
-    typer.echo(
+        echo(f"  {count:>9,}  {handler}")
+    echo(
         "those that ran after its last entry run again; exactly-once tasks are checked first, at-most-once ones are not"
     )

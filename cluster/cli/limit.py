@@ -11,12 +11,14 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.known_handlers import warn_if_unknown
-from quorate.cluster.cli.outcome import JsonOption, moment, print_json, print_table
+from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, moment
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
+from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import ChangeView, LimitsView
 
 HISTORY_SHOWN = 20
-WhoOption = Annotated[str | None, typer.Option("--who", help="Who is recorded; default: you@this-host.")]
 WorkArgument = Annotated[str, typer.Argument(metavar="handler:NAME|lane:NAME", show_default=False)]
 SubjectArgument = Annotated[
     str,
@@ -51,16 +53,19 @@ def list_limits(client: Client, json_output: JsonOption = False) -> None:
 def set_limit(
     client: Client,
     subject: SubjectArgument,
-    value: Annotated[int, typer.Argument(show_default=False)],
+    value: Annotated[
+        str, typer.Argument(help="The new limit: a whole number, or a duration for max-backlog-s.", show_default=False)
+    ],
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
     """Set a limit, until it is cleared."""
-    view = client.set_limit(subject, value, who=who)
+    number = _limit_value(subject, value)
+    view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
     _say(
         view,
-        f"{subject} is {value}" + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
+        f"{subject} is {number}" + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
         json_output,
     )
 
@@ -100,7 +105,7 @@ def resume(client: Client, subject: WorkArgument, who: WhoOption = None, json_ou
 def purge(
     client: Client,
     subject: WorkArgument,
-    yes: Annotated[bool, typer.Option("--yes", help="Do not ask.")] = False,
+    yes: YesOption = False,
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
@@ -109,6 +114,17 @@ def purge(
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
     view = client.purge(subject, who=who)
     _say(view, f"what was submitted of {subject} until now and did not start is cancelled", json_output)
+
+
+def _limit_value(subject: str, text: str) -> int:
+    """Raises `Refused`."""
+    try:
+        number = round(parse_duration(text, subject)) if subject == "max-backlog-s" else int(text)
+        if abs(number) < 2**63:
+            return number
+    except (ValueError, OverflowError):
+        pass
+    raise Refused(f"{subject} cannot be set to {text[:40]!r}: give a whole number")
 
 
 def _warn_if_unknown(client: Client, subject: str) -> None:
@@ -121,7 +137,7 @@ def _say(view: LimitsView, sentence: str, json_output: bool) -> None:
     if json_output:
         print_json(asdict(view))
     else:
-        typer.echo(sentence)
+        echo(sentence)
 
 
 def _table(title: str, changes: Sequence[ChangeView]) -> Table:

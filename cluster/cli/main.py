@@ -19,9 +19,10 @@ app = typer.Typer(
 
 def _say_version(is_asked: bool) -> None:
     if is_asked:
+        from quorate.cluster.cli.terminal import echo
         from quorate.cluster.cli.versions import versions
 
-        typer.echo(versions())
+        echo(versions())
         raise typer.Exit
 
 

@@ -9,9 +9,10 @@ import typer
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.drain import drain
-from quorate.cluster.cli.outcome import JsonOption, TimeoutOption, print_json
+from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
 from quorate.cluster.cli.promote import promote
 from quorate.cluster.cli.roll import roll
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
 TIMEOUT_S = 30.0  # a node that joins is fed the whole ledger first
@@ -31,7 +32,7 @@ def list_members(client: Client, json_output: JsonOption = False) -> None:
     for one in members:
         state = "leader" if one.is_leader else "connected" if one.connected else "not connected"
         state = "works without a vote" if one.without_vote else state
-        typer.echo(f"{one.node}  {state}{', drained' if one.drained else ''}")
+        echo(f"{one.node}  {state}{', drained' if one.drained else ''}")
 
 
 @member.command()
@@ -63,4 +64,4 @@ def _say(group: list[str], sentence: str, json_output: bool) -> None:
     if json_output:
         print_json({"group": group})
     else:
-        typer.echo(f"{sentence}: {', '.join(group)}")
+        echo(f"{sentence}: {', '.join(group)}")

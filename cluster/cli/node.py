@@ -21,8 +21,9 @@ from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.doctor import say
 from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import look_here_too
-from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, ending, one_sentence, print_json
-from quorate.cluster.engine.members.diagnosis import diagnose
+from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, ending, one_sentence
+from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.engine.members.diagnosis import Finding, diagnose
 from quorate.cluster.values.environment import without_effect
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.kafka_properties import overlaid, properties_of_environment
@@ -64,16 +65,22 @@ def node(
     config: Annotated[
         Path | None,
         typer.Option(
-            callback=_read_config, is_eager=True, help="TOML file of these settings; flags and QUORATE_* win."
+            callback=_read_config,
+            is_eager=True,
+            help="TOML file with these settings. Flags and QUORATE_* environment variables override it.",
         ),
     ] = None,
     check: Annotated[
         bool,
-        typer.Option("--check", help="Only look: at settings, certificates, disk, limits and brokers. Starts nothing."),
+        typer.Option(
+            "--check",
+            help="Check the settings, certificates, tokens, handlers, disk, system limits and Kafka, then exit. "
+            "Imports the handlers and runs their start hooks, but does not join the cluster or run tasks.",
+        ),
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Run one node until SIGTERM."""
+    """Run one node in the foreground until SIGTERM or Ctrl-C."""
     with one_sentence():
         table = {
             name.removeprefix("kafka."): value
@@ -81,7 +88,7 @@ def node(
             if name.startswith("kafka.")
         }
         if table and settings.kafka_config is not None:
-            raise SettingsError("--kafka-config and the table [kafka] of --config were both given: use one")
+            raise SettingsError("--kafka-config and the [kafka] table of --config were both given: use one")
         properties = overlaid(table, properties_of_environment(os.environ))
         settings = replace(settings, kafka_properties=properties).checked()
         if check:
@@ -92,6 +99,8 @@ def node(
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
     from quorate.cluster.node.machine import look_around
+    from quorate.cluster.node.start_check import start_problems
+    from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
 
     ends = None
@@ -100,8 +109,10 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
             ends = certificate_end(TlsFiles.of_node(settings.tls_dir, settings.listen), settings.listen)
         except CertificateError as error:
             raise SettingsError(str(error)) from None
+    look_here_too()
+    problems = [Finding(is_wrong=True, about=settings.name, sentence=one) for one in start_problems(settings, Guard.of)]
     machine = look_around(settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=ends)
-    say(diagnose((), [machine], datetime.now(UTC)), [machine], json_output=json_output)
+    say([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
 def _run(settings: NodeSettings, *, json_output: bool) -> None:
@@ -163,7 +174,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         if json_output:
             print_json(ready)
         else:
-            typer.echo(f"node {settings.name} serves {settings.api}, member {settings.listen}, pid {os.getpid()}")
+            echo(f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}")
         affinity = CoreAffinity()
         while not stop.wait(LOOK_S) and not running.failed.is_set():
             affinity.turn()
@@ -199,7 +210,9 @@ def _surely_ended(*, within_s: float) -> Iterator[None]:
         yield
     except Exception:
         try:
-            logging.getLogger(__name__).exception("node_cannot_stop_in_order: it ends at once, as if it was killed")
+            logging.getLogger(__name__).exception(
+                "node_cannot_stop_in_order: graceful shutdown failed; exiting immediately"
+            )
         finally:
             os._exit(EXIT_FAILED)
 
@@ -222,7 +235,9 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
     is_local = is_loopback(settings.probes)
     if not (is_local or guard.callers):
         logging.getLogger(__name__).warning(
-            "page_is_open probes=%s: whoever reaches it may read what tasks say; see --api-tokens", settings.probes
+            "page_is_open probes=%s: the web UI has no authentication, so anyone who can reach it can read task "
+            "data; set --api-tokens",
+            settings.probes,
         )
     app = WebApp(settings, running, PageAccess(guard.callers, is_local=is_local))
     files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None

@@ -11,7 +11,8 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, print_json, print_table
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import NodeView
@@ -30,7 +31,7 @@ def nodes(
     """List the nodes that answer."""
     views = client.nodes()
     if not views:
-        raise Unavailable("no node answers: check the addresses, or start them with `quorate up`")
+        raise Unavailable(NO_NODE)
     if latency:
         apis = {view.api for view in views} | {peer.api for view in views for peer in view.peers if peer.api}
         with Client(",".join(sorted(apis))) as all_nodes:
@@ -51,14 +52,14 @@ def nodes(
     print_table(table)
     for view in views:
         if view.why_not_ready:
-            typer.echo(f"{view.name} is not ready: {view.why_not_ready}")
+            echo(f"{view.name} is not ready: {view.why_not_ready}")
         if view.certificate_ends is not None:
-            typer.echo(_certificate(view.name, datetime.fromisoformat(view.certificate_ends), datetime.now(UTC)))
+            echo(_certificate(view.name, datetime.fromisoformat(view.certificate_ends), datetime.now(UTC)))
     waiting = {name: max(view.counters.get(name, 0) for view in views) for name in ("in_doubt", "dead_open")}
     if waiting["in_doubt"]:
-        typer.echo(f"{waiting['in_doubt']} keys are in doubt and wait for your word: `quorate doubt list`")
+        echo(f"{waiting['in_doubt']} keys are in doubt and wait for your word: `quorate doubt list`")
     if waiting["dead_open"]:
-        typer.echo(f"{waiting['dead_open']} dead tasks were not dealt with: `quorate dead list`")
+        echo(f"{waiting['dead_open']} dead tasks were not dealt with: `quorate dead list`")
 
 
 def round_trips(views: Sequence[NodeView]) -> dict[str, dict[str, float | None]]:

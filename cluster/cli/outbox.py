@@ -13,7 +13,8 @@ from rich.table import Table
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.dead import arguments
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
-from quorate.cluster.cli.outcome import JsonOption, moment, one_sentence, print_json, print_table
+from quorate.cluster.cli.outcome import JsonOption, moment, one_sentence
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector, what_failed
 from quorate.cluster.outbox.outbox import Outbox
@@ -42,7 +43,7 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
     """Submit what is committed to the outbox, until SIGTERM or Ctrl-C. Several relays do not hurt."""
     relay = Outbox(client, table=table).relay(connector(database))
     log_to_stderr(log)
-    typer.echo(f"tasks in {table} are submitted")
+    echo(f"tasks in {table} are submitted")
     relay.run()
 
 
@@ -81,7 +82,7 @@ def retry(
         chosen = _chosen(of, connection, ids, all_of_them)
         of.retry(connection, chosen)
         connection.commit()
-    typer.echo(f"{len(chosen)} are submitted again")
+    echo(f"{len(chosen)} are submitted again")
 
 
 @outbox.command()
@@ -99,14 +100,14 @@ def discard(
         chosen = _chosen(of, connection, ids, all_of_them)
         of.discard(connection, chosen)
         connection.commit()
-    typer.echo(f"{len(chosen)} are discarded")
+    echo(f"{len(chosen)} are discarded")
 
 
 @outbox.command()
 def sql(table: TableOption = TABLE) -> None:
     """Print the statement that creates the table, for your migrations."""
     with one_sentence():
-        typer.echo(f"{OutboxTable(table).create};")
+        echo(f"{OutboxTable(table).create};")
 
 
 def _chosen(of: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:

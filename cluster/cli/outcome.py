@@ -5,9 +5,7 @@
 
 from __future__ import annotations
 
-import json
 import os
-import sys
 from collections.abc import Generator
 from contextlib import contextmanager
 from datetime import datetime
@@ -15,28 +13,52 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
-from rich.table import Table
 
+from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.call_parts import KEYS_BLOCK
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.cluster_file import api_addresses
+from quorate.cluster.values.durations import parse_duration
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, SettingsError, Unavailable, WaitTimeout
 
-WIDTH = 140  # columns, when the output goes to a file or another program
-_CONTROLS = {number: f"\\x{number:02x}" for number in (*range(32), *range(127, 160)) if chr(number) not in "\n\t"}
 EXIT_FAILED = 1
 EXIT_REFUSED = 2
 EXIT_UNAVAILABLE = 3
+NO_NODE = "no node answers: check the addresses, or start a local cluster with `quorate up`"
+
+
+def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) -> Any:
+    """Return an option that takes a duration, such as `5m`, and yields seconds."""
+
+    def parse(given: str | float) -> float:
+        with one_sentence():
+            value_s = parse_duration(str(given), flag)
+            if value_s < least_s:
+                raise Refused(f"{flag} is {given}: use at least {least_s:g} s")
+            return value_s
+
+    return typer.Option(flag, parser=parse, metavar="DURATION", help=help, **more)
+
 
 ApiOption = Annotated[
-    str | None, typer.Option("--api", metavar="H:P,..", help="API addresses of nodes; default $QUORATE_API.")
+    str | None,
+    typer.Option("--api", metavar="HOST:PORT,...", help="API addresses of the nodes. Default: $QUORATE_API."),
 ]
 DirOption = Annotated[
-    Path | None, typer.Option("--dir", help="Directory of a cluster started by `quorate up`, instead of --api.")
+    Path | None, typer.Option("--dir", help="Directory of a cluster started by `quorate up`. Use instead of --api.")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON for programs.")]
-TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", min=0.0, help="Give up after.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
+TimeoutOption = Annotated[float, duration_option("--timeout", "How long to wait, such as 30s or 5m.")]
+WhoOption = Annotated[str | None, typer.Option("--who", help="Name to record for this change. Default: USER@HOST.")]
+KeyArgument = Annotated[int, typer.Argument(min=1, max=2**63 - 1, help="Key of the task.", show_default=False)]
+KeysArgument = Annotated[
+    list[int], typer.Argument(min=1, max=2**63 - 1, metavar="KEY...", help="Keys of the tasks.", show_default=False)
+]
+SomeKeysArgument = Annotated[
+    list[int] | None,
+    typer.Argument(min=1, max=2**63 - 1, metavar="[KEY...]", help="Keys of the tasks.", show_default=False),
+]
+YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")]
 
 
 @contextmanager
@@ -59,7 +81,7 @@ def one_sentence() -> Generator[None, None, None]:
 def ending(sentence: str, code: int) -> typer.Exit:
     """To be raised: says the sentence on stderr first."""
     first_line = next(iter(sentence.strip().splitlines()), "")  # a dead task's error goes on with its traceback
-    typer.echo(f"quorate: {first_line}", err=True)
+    echo(f"quorate: {first_line}", err=True)
     return typer.Exit(code)
 
 
@@ -71,16 +93,6 @@ def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEY
     if not addresses:
         raise SettingsError("which cluster? Give --api H:P[,H:P], --dir D, or set QUORATE_API")
     return Client(addresses, keys_block=keys_block)
-
-
-def print_table(table: Table) -> None:
-    """As wide as the terminal, or wide enough for a file or another program. What users wrote is text, whatever it looks like."""
-    Console(width=None if sys.stdout.isatty() else WIDTH, markup=False, emoji=False, highlight=False).print(table)
-
-
-def plain(text: str) -> str:
-    """What users wrote, for a terminal: it cannot move the cursor or change colours."""
-    return text.translate(_CONTROLS)
 
 
 def seconds(value_s: float) -> str:
@@ -96,12 +108,3 @@ def seconds(value_s: float) -> str:
 def moment(at_ms: int) -> str:
     """Local time of a wall clock in milliseconds."""
     return f"{datetime.fromtimestamp(at_ms / 1000):%Y-%m-%d %H:%M:%S}"
-
-
-def print_json(value: Any) -> None:
-    """One line; what JSON cannot express (dates, decimals) becomes text."""
-    typer.echo(json.dumps(value, default=_as_text, ensure_ascii=False))
-
-
-def _as_text(value: Any) -> str:
-    return value.hex() if isinstance(value, bytes) else str(value)

@@ -3,25 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Annotated
-
-import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, print_json
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeyArgument, ending
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
 
 @asks
-def output(
-    client: Client, key: Annotated[int, typer.Argument(min=1, max=2**63 - 1)], json_output: JsonOption = False
-) -> None:
+def output(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
     """Show what a task wrote. The node that ran it keeps the newest in memory; exit 1 when nothing is kept."""
     view = client.output(key)
     if json_output:
         print_json({"key": key, "node": None, "text": None} if view is None else asdict(view))
     elif view is not None:
-        typer.echo(view.text, nl=not view.text.endswith("\n"))
+        echo(view.text, nl=not view.text.endswith("\n"))
     if view is None:
         raise ending(
             f"nothing is kept of task {key}: it wrote nothing, has not ended, or it is too long ago", EXIT_FAILED

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-import re
 import time
 from datetime import datetime
 
+from quorate.cluster.values.durations import duration_with_units
 from quorate.cluster.values.errors import Refused
-
-UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 def past_ms(option: str, text: str) -> int:
     """Wall clock of "2h" (ago) or "2026-01-31T12:00"; 0 for "". Raises `Refused`."""
     if not text:
         return 0
-    if ago := re.fullmatch(r"(\d{1,9})([smhd])", text):
-        return max(0, int((time.time() - int(ago[1]) * UNITS_S[ago[2]]) * 1000))
+    if (ago_s := duration_with_units(text)) is not None:  # a bare number could be a year or a Unix time
+        return int(max(0.0, time.time() - ago_s) * 1000)
     try:
         return max(0, int(datetime.fromisoformat(text).timestamp() * 1000))
     except (ValueError, OverflowError):
-        raise Refused(f"{option} is {text[:40]!r}: give 90s, 15m, 2h, 3d, or a time as 2026-01-31T12:00") from None
+        raise Refused(f"{option} is {text[:40]!r}: give 90s, 15m, 2h, 3d, or a time such as 2026-01-31T12:00") from None

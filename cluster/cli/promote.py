@@ -7,7 +7,8 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, TimeoutOption, print_json
+from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.votes import refuse_promotion
 from quorate.cluster.values.errors import Refused
@@ -38,4 +39,4 @@ def promote(
     if json_output:
         print_json({"group": group})
     else:
-        typer.echo(f"{len(group)} nodes vote: {', '.join(group)}")
+        echo(f"{len(group)} nodes vote: {', '.join(group)}")

@@ -11,7 +11,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, one_sentence
+from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, duration_option, one_sentence
+from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, SettingsError, Unavailable
@@ -34,7 +35,7 @@ def roll(
         ),
     ] = "",
     node_s: Annotated[
-        float, typer.Option("--timeout", metavar="SECONDS", min=1.0, help="Give up when one takes longer.")
+        float, duration_option("--timeout", "How long to wait for each node to restart, at least 1s.", least_s=1.0)
     ] = NODE_S,
     api: ApiOption = None,
     directory: DirOption = None,
@@ -51,9 +52,9 @@ def roll(
             )
         rolling = Rolling(client, restart, node_s)
         while (node := rolling.next()) is not None:
-            typer.echo(f"{node.name} starts again ...")
+            echo(f"{node.name} starts again ...")
             rolling.restart(node)
-        typer.echo("all nodes have started again")
+        echo("all nodes have started again")
 
 
 class Rolling:

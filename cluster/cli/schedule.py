@@ -11,13 +11,13 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks, asks_with
-from quorate.cluster.cli.limit import WhoOption
-from quorate.cluster.cli.outcome import JsonOption, moment, print_json, print_table, seconds
-from quorate.cluster.cli.submit import parse_arguments
+from quorate.cluster.cli.json_input import parse_arguments
+from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, moment, seconds
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.schedule_calls import COMING
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.schedule import Misfire, Overlap
+from quorate.cluster.values.schedule import Misfire, Overlap, cron_warnings
 from quorate.cluster.values.timing import read_moment
 from quorate.cluster.values.views import ScheduleView
 from quorate.executor import Guarantee, decode_arguments
@@ -39,9 +39,19 @@ def add_schedule(
     name: NameArgument,
     handler: Annotated[str, typer.Argument(metavar="HANDLER", show_default=False)],
     cron: Annotated[str, typer.Option(metavar="'M H D M W'", help="Cron expression of five fields, or @daily ..")] = "",
-    every: Annotated[str, typer.Option(metavar="TIME", help="An interval: 30s, 15m, 6h, 2d.")] = "",
-    at: Annotated[str, typer.Option(metavar="TIME", help="Once: 2027-01-31T09:00+01:00, or ..Z for UTC.")] = "",
-    zone: Annotated[str, typer.Option(help="In which the cron expression is read, as Europe/Berlin.")] = "UTC",
+    every_s: Annotated[
+        float, duration_option("--every", "Fire at a fixed interval, such as 30s, 15m, 6h or 2d.", show_default=False)
+    ] = 0.0,
+    at: Annotated[
+        str,
+        typer.Option(
+            metavar="TIME",
+            help="Fire once: 2027-01-31T09:00+01:00, 2027-01-31T08:00Z, or 2027-01-31T09:00 together with --zone.",
+        ),
+    ] = "",
+    zone: Annotated[
+        str, typer.Option(help="IANA time zone for --cron and --at, such as Europe/Berlin. Default for --cron: UTC.")
+    ] = "",
     args: Annotated[str, typer.Option("--args", help="JSON list or object.")] = "[]",
     misfire: Annotated[
         Misfire, typer.Option(help="Fire times missed by over a minute: run none, the newest, or all of them.")
@@ -49,10 +59,12 @@ def add_schedule(
     overlap: Annotated[
         Overlap, typer.Option(help="The last run is not over: run beside it, skip, or wait for it.")
     ] = Overlap.ALLOW,
-    jitter: Annotated[str, typer.Option(metavar="TIME", help="Each firing is late by a part of it.")] = "0s",
-    expires: Annotated[
-        str, typer.Option(metavar="TIME", help="No run begins so long after it was due; 0s: no matter how late.")
-    ] = "0s",
+    jitter_s: Annotated[
+        float, duration_option("--jitter", "Delay each firing by a random time up to this long.")
+    ] = 0.0,
+    expires_s: Annotated[
+        float, duration_option("--expires", "Drop a task that has not started this long after it was due. 0: never.")
+    ] = 0.0,
     time_argument: Annotated[
         str, typer.Option(metavar="ARGUMENT", help="The handler is given the fire time under this name.")
     ] = "",
@@ -71,13 +83,13 @@ def add_schedule(
         handler,
         parse_arguments(args),
         cron=cron,
-        every_s=_duration_s(every) if every else 0.0,
-        at=read_moment(at) if at else None,
-        zone=zone,
+        every_s=every_s,
+        at=read_moment(at, zone) if at else None,
+        zone=zone or "UTC",
         misfire=misfire.value,
         overlap=overlap.value,
-        jitter_s=_duration_s(jitter),
-        expires_s=_duration_s(expires),
+        jitter_s=jitter_s,
+        expires_s=expires_s,
         time_argument=time_argument,
         kind=kind,
         priority=priority,
@@ -85,12 +97,14 @@ def add_schedule(
         replace=replace,
         who=who,
     )
+    for warning in cron_warnings(cron):
+        echo(f"warning: {warning}", err=True)
     views = client.schedules.list(name, coming=1)
     if json_output:
         print_json({"name": name, "is_new": is_new, "next": _next(views[0]) if views else None})
         return
     coming = f", next at {_next(views[0])}" if views else ""
-    typer.echo(f"{name} is scheduled{coming}" if is_new else f"{name} was there already{coming}")
+    echo(f"{name} is scheduled{coming}" if is_new else f"{name} was there already{coming}")
 
 
 @schedule.command("list")
@@ -102,7 +116,7 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
         print_json([_plain(view) for view in views])
         return
     if not views:
-        typer.echo("nothing is scheduled")
+        echo("nothing is scheduled")
         return
     table = Table()
     for column in ("name", "handler", "when", "next", "fired", "last"):
@@ -159,9 +173,9 @@ def next_times(
     if json_output:
         print_json(view.coming)
     elif view.coming:
-        typer.echo("\n".join(f"{one}  {view.zone}" for one in view.coming))
+        echo("\n".join(f"{one}  {view.zone}" for one in view.coming))
     else:
-        typer.echo(_next(view))
+        echo(_next(view))
 
 
 @schedule.command()
@@ -169,7 +183,7 @@ def next_times(
 def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Fire no more. What falls into the pause is dropped; what is to run once waits."""
     client.schedules.pause(name, who=who)
-    typer.echo(f"{name} is paused until `quorate schedule resume {name}`")
+    echo(f"{name} is paused until `quorate schedule resume {name}`")
 
 
 @schedule.command()
@@ -177,7 +191,7 @@ def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 def resume(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Fire again what was paused."""
     client.schedules.resume(name, who=who)
-    typer.echo(f"{name} is fired again")
+    echo(f"{name} is fired again")
 
 
 @schedule.command()
@@ -188,7 +202,7 @@ def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: 
     if json_output:
         print_json({"key": key, "name": name})
     else:
-        typer.echo(key)
+        echo(key)
 
 
 @schedule.command()
@@ -196,7 +210,7 @@ def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: 
 def remove(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Remove a schedule. Tasks that it has stored already run."""
     client.schedules.remove(name, who=who)
-    typer.echo(f"{name} is removed")
+    echo(f"{name} is removed")
 
 
 def _one(client: Client, name: str, coming: int) -> ScheduleView:
@@ -234,13 +248,3 @@ def _arguments(view: ScheduleView) -> Sequence[Any] | dict[str, Any]:
 
 def _plain(view: ScheduleView) -> dict[str, Any]:
     return {**asdict(view), "arguments": _arguments(view)}
-
-
-def _duration_s(text: str) -> float:
-    """30s, 15m, 6h, 2d; a bare number is seconds."""
-    units = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
-    unit = units.get(text[-1:], 0.0)
-    try:
-        return float(text[:-1]) * unit if unit else float(text)
-    except ValueError:
-        raise Refused(f"{text!r} is no duration: write 30s, 15m, 6h or 2d") from None

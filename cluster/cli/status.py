@@ -3,28 +3,27 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Annotated
 
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, moment, plain, print_json
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, SomeKeysArgument, moment
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.health import health
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 
-KeysArgument = Annotated[list[int], typer.Argument(min=1, max=2**63 - 1, metavar="KEY..", show_default=False)]
-SomeKeysArgument = Annotated[
-    list[int] | None, typer.Argument(min=1, max=2**63 - 1, metavar="[KEY..]", show_default=False)
-]
-
 
 @asks
 def status(client: Client, keys: SomeKeysArgument = None, json_output: JsonOption = False) -> None:
-    """Say of each task: unknown, delayed, waiting, running (and how far), retrying, in doubt, done, dead, cancelled or expired.
+    """Show the state of tasks, or the health of the cluster.
 
-    Without a key: how the cluster is. Ends with 1 if a node is missing or not ready, none leads, or a key is in doubt.
+    A task is unknown, delayed, waiting, running (with its progress), retrying, in doubt, done, dead, cancelled or
+    expired.
+
+    Without a key, shows the cluster's health, and exits with status 1 if a node is missing or not ready, there is
+    no leader, or a task is in doubt.
     """
     if not keys:
         _say_health(client, json_output)
@@ -35,7 +34,7 @@ def status(client: Client, keys: SomeKeysArgument = None, json_output: JsonOptio
         print_json(described[0] if len(described) == 1 else described)
         return
     for one in statuses:
-        typer.echo(sentence(one))
+        echo(sentence(one))
 
 
 def _say_health(client: Client, json_output: bool) -> None:
@@ -43,14 +42,14 @@ def _say_health(client: Client, json_output: bool) -> None:
     if json_output:
         print_json(asdict(found))
     else:
-        typer.echo("\n".join(found.sentences))
+        echo("\n".join(found.sentences))
     if not found.is_well:
         raise typer.Exit(EXIT_FAILED)
 
 
 def sentence(one: TaskStatus) -> str:
     where = f" on {one.node}" if one.node and one.state is TaskState.RUNNING else ""
-    line = plain(_line(one))
+    line = _line(one)
     return f"{one.key} {one.state.value}{where}" + (f": {line}" if line else "")
 
 
@@ -84,7 +83,7 @@ def _line(one: TaskStatus) -> str:
         case TaskState.IN_DOUBT:
             return f"{one.error} (attempt {one.attempt}, {whose})"
         case TaskState.WAITING if one.attempt:
-            return f"attempt {one.attempt} of {whose} is over, nobody has taken it over yet"
+            return f"attempt {one.attempt} of {whose} has ended; no node has taken the task over yet"
     return one.error or ""
 
 

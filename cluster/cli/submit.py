@@ -7,7 +7,6 @@ file is checked as a whole before anything is sent, see task_file.py for how an 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +16,7 @@ import typer
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from quorate.cluster.cli.json_input import parse_arguments
 from quorate.cluster.cli.known_handlers import HandlerArgument
 from quorate.cluster.cli.outcome import (
     EXIT_REFUSED,
@@ -24,16 +24,17 @@ from quorate.cluster.cli.outcome import (
     DirOption,
     JsonOption,
     client_for,
+    duration_option,
     ending,
     one_sentence,
-    print_json,
 )
 from quorate.cluster.cli.task_file import TaskFile, Totals
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.client.submit_errors import error_of
 from quorate.cluster.values.definition import help_of
-from quorate.cluster.values.errors import Refused, SettingsError
+from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import WhenDue, read_moment
 from quorate.executor import Guarantee
@@ -44,20 +45,14 @@ def submit(
     args: Annotated[str, typer.Option("--args", help="JSON list or object.")] = "[]",
     kind: Annotated[str, typer.Option(help=help_of(NewTask, "kind"))] = "",
     unique: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "unique"))] = "",
-    unique_for_s: Annotated[
-        float, typer.Option("--unique-for", metavar="SECONDS", min=0.0, help=help_of(NewTask, "unique_for_s"))
-    ] = UNIQUE_FOR_S,
+    unique_for_s: Annotated[float, duration_option("--unique-for", help_of(NewTask, "unique_for_s"))] = UNIQUE_FOR_S,
     guarantee: Annotated[
         Guarantee | None, typer.Option(help=help_of(NewTask, "guarantee"), show_default="the handler's")
     ] = None,
-    delay_s: Annotated[
-        float, typer.Option("--delay", metavar="SECONDS", min=0.0, help=help_of(NewTask, "delay_s"))
-    ] = 0.0,
+    delay_s: Annotated[float, duration_option("--delay", help_of(NewTask, "delay_s"))] = 0.0,
     at: Annotated[str, typer.Option(metavar="TIME", help=help_of(NewTask, "at_ms"))] = "",
     when_due: Annotated[WhenDue, typer.Option(help=help_of(NewTask, "when_due"))] = WhenDue.RUN,
-    expires_s: Annotated[
-        float, typer.Option("--expires", metavar="SECONDS", min=0.0, help=help_of(NewTask, "expires_s"))
-    ] = 0.0,
+    expires_s: Annotated[float, duration_option("--expires", help_of(NewTask, "expires_s"))] = 0.0,
     priority: Annotated[str, typer.Option(help=help_of(NewTask, "priority"))] = "normal",
     tenant: Annotated[str, typer.Option(metavar="NAME", help=help_of(NewTask, "tenant"))] = "",
     key: Annotated[int, typer.Option(min=0, help="Of a submit that was not answered: it is the same task.")] = 0,
@@ -75,7 +70,9 @@ def submit(
                     "--kind": kind,
                     "--priority": priority != "normal",
                     "--unique": unique,
+                    "--unique-for": unique_for_s != UNIQUE_FOR_S,
                     "--guarantee": guarantee,
+                    "--when-due": when_due is not WhenDue.RUN,
                     "--delay": delay_s,
                     "--at": at,
                     "--expires": expires_s,
@@ -111,24 +108,18 @@ def submit(
     if json_output:
         print_json({"key": answer.key, "handler": name, "was_bound": answer.was_bound})
     else:
-        typer.echo(answer.key)
+        echo(answer.key)
+        if answer.was_bound:
+            echo(
+                f"duplicate: task {answer.key} already has the unique value {unique!r}; no new task was created",
+                err=True,
+            )
 
 
 def _refuse_beside_file(options: Mapping[str, object]) -> None:
     for option, given in options.items():
         if given:
             raise SettingsError(f"{option} and --file were both given: put it into the file")
-
-
-def parse_arguments(text: str) -> list[object] | dict[str, object]:
-    """Raises `Refused`."""
-    try:
-        value = json.loads(text)
-    except ValueError as error:
-        raise Refused(f"--args is no JSON: {error}") from None
-    if not isinstance(value, list | dict):
-        raise Refused(f"--args is a JSON {type(value).__name__}: give a list or an object")
-    return value
 
 
 def _submit_file(client: Client, tasks: TaskFile) -> Totals:
@@ -153,16 +144,17 @@ def _report(totals: Totals, tasks: TaskFile, *, json_output: bool) -> None:
             }
         )
     else:
-        typer.echo(f"{totals.submitted} submitted, {totals.resumed} were already; keys are in {tasks.state_path}")
+        echo(f"{totals.submitted} submitted, {totals.resumed} submitted earlier; the keys are in {tasks.state_path}")
         if totals.bound:
-            line, key = totals.bound_lines[0]
-            typer.echo(
-                f"{totals.bound} lines have a unique value that had a task before, the first is line {line}: task {key}"
+            number, key = totals.bound_lines[0]
+            echo(
+                f"{counted(totals.bound, 'duplicate')} skipped because the unique value was taken; "
+                f"the first is {tasks.unit} {number} (task {key})"
             )
     if totals.refused:
-        line, error = totals.refused[0]
+        number, error = totals.refused[0]
         raise ending(
-            f"{totals.refused_count} tasks were refused, first line {line}: {error}; "
-            "the others are submitted, so put these right in a new file",
+            f"{counted(totals.refused_count, 'task')} refused, the first at {tasks.unit} {number}: {error}; "
+            "all others were submitted, so correct only the refused tasks, in a new file",
             EXIT_REFUSED,
         )

@@ -17,12 +17,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, Any
 
+from quorate.cluster.cli.json_input import read_records
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.client.submit_errors import error_of
+from quorate.cluster.values.durations import parse_duration
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import read_moment
+from quorate.executor.text_files import UnreadableFile, decode_text, read_file
 
 BATCH_TASKS = 500  # about a tenth of a second each: a lively bar and few trips through Raft
 NOT_NOW = ("unavailable", "resource-exhausted")
@@ -72,15 +75,12 @@ class TaskFile:
         self._default_handler = default_handler
         self._journal: IO[str] | None = None
         try:
-            content = path.read_bytes()
-        except OSError as error:
-            raise SettingsError(f"{path} cannot be read: {error.strerror}") from None
+            content = read_file(path)
+            self.unit, records = read_records(decode_text(content), str(path))
+        except UnreadableFile as error:
+            raise SettingsError(f"{path} {error}") from None
         self._digest = hashlib.sha256(content + (default_handler or "").encode()).hexdigest()
-        self._tasks = [
-            (number, self._parse(path, number, line))
-            for number, line in enumerate(content.split(b"\n"), start=1)
-            if line.strip()
-        ]
+        self._tasks = [(number, self._parse(f"{path} {self.unit} {number}", record)) for number, record in records]
         self.count = len(self._tasks)
         self._drawn: dict[int, list[int]] = {}
         self._acknowledged: set[int] = set()
@@ -128,7 +128,7 @@ class TaskFile:
         now."""
         for number, answer in answered:
             if answer.code in NOT_NOW:
-                again = f"line {number}: {answer.error}: run the same command again to continue"
+                again = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
                 raise error_of(replace(answer, error=again))
         totals = self.totals
         bound = [(number, answer.key) for number, answer in answered if answer.was_bound]
@@ -143,33 +143,30 @@ class TaskFile:
         self.totals.refused_count += len(refused)
         self.totals.refused += refused[: LINES_TOLD_MAX - len(self.totals.refused)]
 
-    def _parse(self, path: Path, number: int, line: bytes) -> NewTask:
-        try:
-            record = json.loads(line)
-        except ValueError as error:
-            raise Refused(f"{path} line {number} is no JSON: {error}") from None
+    def _parse(self, where: str, record: Any) -> NewTask:
         if not isinstance(record, dict):
-            raise Refused(f"{path} line {number}: expected an object with handler and args")
+            raise Refused(f"{where}: expected an object with handler and args")
         unknown = sorted(set(record) - set(FIELDS))
         if unknown:
-            raise Refused(f"{path} line {number} has {unknown[0]!r}: known are {', '.join(FIELDS)}")
+            raise Refused(f"{where} has the unknown field {unknown[0]!r}: the fields are {', '.join(FIELDS)}")
         handler, arguments = record.get("handler", self._default_handler), record.get("args", [])
         if not isinstance(handler, str) or not handler:
-            raise Refused(f"{path} line {number} names no handler")
+            raise Refused(f'{where} names no handler: add a "handler" field, or give NAME on the command line')
         if not isinstance(arguments, list | dict):
-            raise Refused(f"{path} line {number}: args must be a list or an object")
+            raise Refused(f"{where}: args must be a list or an object")
         for name in (*TEXTS, "at"):
             if not isinstance(record.get(name, ""), str):
-                raise Refused(f"{path} line {number}: {name} must be text")
+                raise Refused(f"{where}: {name} must be a string")
         for name in SECONDS:
-            if type(record.get(name, 0)) not in (int, float):
-                raise Refused(f"{path} line {number}: {name} must be a number of seconds")
+            if type(record.get(name, 0)) not in (int, float, str):
+                raise Refused(f'{where}: {name} must be a number of seconds, or a duration such as "5m"')
         options = {name: record[name] for name in (*TEXTS, *SECONDS) if name in record}
         try:
+            options |= {name: parse_duration(record[name], name) for name in SECONDS if type(record.get(name)) is str}
             at = read_moment(record["at"]) if "at" in record else None
             return new_task(handler, arguments, at=at, **options)
         except Refused as error:
-            raise Refused(f"{path} line {number}: {error}") from None
+            raise Refused(f"{where}: {error}") from None
 
     def _load(self) -> None:
         if not self.state_path.exists():

@@ -12,8 +12,9 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
-from quorate.cluster.cli.outcome import JsonOption, moment, plain, print_json, print_table, seconds
+from quorate.cluster.cli.outcome import JsonOption, moment, seconds
 from quorate.cluster.cli.past_times import past_ms
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter
@@ -56,13 +57,13 @@ def tasks(
         print_json({"runs": [asdict(one) for one in found], **told})
         return
     if not last.is_kept:
-        typer.echo(NO_HISTORY)
+        echo(NO_HISTORY)
         return
     if found:
         print_table(runs_table(found))
     elif handler:
         warn_if_unknown(client, handler)
-    typer.echo(_footer(len(found), last))
+    echo(_footer(len(found), last))
 
 
 def runs_table(runs: list[RunView]) -> Table:
@@ -79,7 +80,7 @@ def runs_table(runs: list[RunView]) -> Table:
             seconds(one.run_s) if one.run_s else "",
             str(one.attempt or ""),
             one.node,
-            plain(one.error) + again,
+            one.error + again,
         )
     return table
 

@@ -12,13 +12,14 @@ from itertools import count
 from typing import Annotated
 
 import typer
-from rich.console import Console, Group
+from rich.console import Group
 from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import JsonOption, moment, plain, print_json, seconds
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, moment, seconds
+from quorate.cluster.cli.terminal import PlainConsole, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.activity import Activity, Look, activity
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -32,7 +33,7 @@ MEBIBYTE = 1 << 20
 @asks
 def top(
     client: Client,
-    every_s: Annotated[float, typer.Option("--every", metavar="SECONDS", min=0.2, help="Between two looks.")] = 2.0,
+    every_s: Annotated[float, duration_option("--every", "Refresh interval, at least 0.2s.", least_s=0.2)] = 2.0,
     looks: Annotated[int, typer.Option("--count", min=0, help="End after so many; 0: when you leave.")] = 0,
     failures: Annotated[bool, typer.Option("--failures", help="Below, only runs that failed or died.")] = False,
     json_output: JsonOption = False,
@@ -46,7 +47,7 @@ def top(
             print_json(asdict(activity(before, now)))
             before = now
         return
-    console = Console(markup=False, emoji=False, highlight=False)
+    console = PlainConsole()
     with _keys() as pressed, Live(console=console, screen=console.is_terminal, auto_refresh=False) as live:
         live.update(_picture(activity(before, before), console.height), refresh=True)
         for _ in range(looks) if looks else count():
@@ -61,7 +62,7 @@ def _look(client: Client, failures: bool) -> Look:
     """Raises `Unavailable` when no node answers."""
     nodes = client.nodes()
     if not nodes:
-        raise Unavailable("no node answers: check the addresses, or start them with `quorate up`")
+        raise Unavailable(NO_NODE)
     runs: list[RunView] = []
     for state in ("failed", "dead") if failures else ("",):
         try:
@@ -75,14 +76,14 @@ def _look(client: Client, failures: bool) -> Look:
 def _picture(now: Activity, height: int) -> Group:
     head = Text(f"{now.ended_per_s:.0f} tasks end a second, {now.failed_per_s:.0f} fail    {time.strftime('%H:%M:%S')}")
     room = max(3, height - LINES_OF_REST - len(now.nodes) - len(now.backlog) - len(now.needs))
-    return Group(head, *map(Text, now.needs), _nodes(now), _backlog(now), _runs(now, room))
+    return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, room))
 
 
 def _nodes(now: Activity) -> Table:
     table = _table("node", "state", "ended/s", "running/slots", "queued", "processes", "memory")
     for one in now.nodes:
         table.add_row(
-            plain(one.name) + (" (leads)" if one.is_leader else ""),
+            one.name + (" (leads)" if one.is_leader else ""),
             one.state,
             f"{one.ended_per_s:.0f}",
             f"{one.running}/{one.slots}",
@@ -104,8 +105,8 @@ def _runs(now: Activity, room: int) -> Table:
     table = _table("ended", "key", "handler", "state", "ran", "node", "error")
     for run in now.runs[:room]:
         ran = seconds(run.run_s) if run.run_s else ""
-        handler = plain(f"{run.handler} {run.kind}".rstrip())
-        table.add_row(moment(run.ended_ms), str(run.key), handler, run.state, ran, run.node, plain(run.error))
+        handler = f"{run.handler} {run.kind}".rstrip()
+        table.add_row(moment(run.ended_ms), str(run.key), handler, run.state, ran, run.node, run.error)
     return table
 
 

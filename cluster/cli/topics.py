@@ -10,7 +10,8 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.outcome import JsonOption, one_sentence, print_json, print_table
+from quorate.cluster.cli.outcome import JsonOption, one_sentence
+from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.settings import NodeSettings
@@ -37,7 +38,7 @@ def topics(
         found = survey(access, [*all_topics(prefix), owner_topic(prefix)], nodes=nodes)
     if as_commands:
         for line in commands(access, found):
-            typer.echo(line)
+            echo(line)
         return
     if json_output:
         print_json([asdict(one) for one in found])

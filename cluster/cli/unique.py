@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.limit import WhoOption
-from quorate.cluster.cli.outcome import JsonOption, print_json
+from quorate.cluster.cli.outcome import JsonOption, WhoOption
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
 unique = typer.Typer(no_args_is_help=True, help="Free values of `unique=`.")
@@ -32,4 +32,4 @@ def free(
     if json_output:
         print_json({"value": value, "key": key})
     else:
-        typer.echo(f"{value!r} is free: it was of task {key}" if key else f"no task had {value!r}: it was free")
+        echo(f"{value!r} is free: it was of task {key}" if key else f"no task had {value!r}: it was free")

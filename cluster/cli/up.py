@@ -8,7 +8,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, one_sentence, print_json
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, one_sentence
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
@@ -19,28 +20,39 @@ KAFKA_S = 8.0
 
 def up(
     context: typer.Context,
-    directory: Annotated[Path, typer.Option("--dir", help="Everything of this cluster is kept here.")],
+    directory: Annotated[Path, typer.Option("--dir", help="Directory for the cluster's data and logs.")],
     nodes: Annotated[int, typer.Option(min=1, max=9, help="Number of nodes.")] = 3,
     voters: Annotated[
-        int, typer.Option(min=0, max=9, help="Nodes that vote; the others follow without a vote. 0: all vote.")
+        int, typer.Option(min=0, max=9, help="Number of voting nodes; the rest are non-voting. 0: all nodes vote.")
     ] = 0,
     handlers: Annotated[
         str,
         typer.Option(
-            help="Modules that declare handlers: M[,M]. Default: those of before; of a new cluster the demo's.",
+            help="Comma-separated modules that declare handlers. Default: the modules used last time, or the demo "
+            "handlers in a new cluster.",
             show_default=False,
         ),
     ] = "",
-    kafka: Annotated[str | None, typer.Option(help="H:P of a broker of yours; default: start one.")] = None,
-    kafka_config: Annotated[
-        Path | None, typer.Option(help="Properties file of a secured broker; or set QUORATE_KAFKA_<PROPERTY>.")
+    kafka: Annotated[
+        str | None, typer.Option(help="HOST:PORT of an existing Kafka broker. Default: start a local broker.")
     ] = None,
-    workers: Annotated[int, typer.Option(min=1, help="Processes of each node that may run long tasks at once.")] = 1,
-    prefix: Annotated[str, typer.Option(help="First part of the topics' names.")] = "quorate",
-    guarantee: Annotated[Guarantee, typer.Option(help="Of handlers that declare none.")] = Guarantee.AT_LEAST_ONCE,
+    kafka_config: Annotated[
+        Path | None,
+        typer.Option(help="Kafka client properties file for a secured broker. Or set QUORATE_KAFKA_<PROPERTY>."),
+    ] = None,
+    workers: Annotated[
+        int, typer.Option(min=1, help="Worker processes per node that may run long tasks concurrently.")
+    ] = 1,
+    prefix: Annotated[str, typer.Option(help="Prefix of the Kafka topic names.")] = "quorate",
+    guarantee: Annotated[
+        Guarantee, typer.Option(help="Delivery guarantee for handlers that do not declare one.")
+    ] = Guarantee.AT_LEAST_ONCE,
     json_output: JsonOption = False,
 ) -> None:
-    """Start a local cluster, or what is missing of it; returns when it takes tasks."""
+    """Start a local cluster in the background, for development and tests.
+
+    Starts only the parts that are not running yet, and returns when the cluster accepts tasks.
+    """
     with one_sentence():
         modules = tuple(part.strip() for part in handlers.split(",") if part.strip())
         if kafka or kafka_config:  # wrong properties are said here, and not by each node
@@ -73,21 +85,22 @@ def up(
             if getattr(context.get_parameter_source(name), "name", "") == "COMMANDLINE"
         }
         for sentence in cluster.without_effect(chosen):
-            typer.echo(sentence, err=True)
-        first = "" if kafka or has_kafka() else ", with a download of Kafka"
-        typer.echo(f"starting the cluster in {directory}{first} ...", err=True)
+            echo(sentence, err=True)
+        first = "" if kafka or has_kafka() else " (downloading Kafka first)"
+        echo(f"starting the cluster in {directory}{first} ...", err=True)
         try:
             description = cluster.up()
         except KeyboardInterrupt:
             raise ending(
-                f"stopped by you; what has started runs on: `quorate down --dir {directory}` ends it", EXIT_FAILED
+                f"interrupted; processes that had started are still running: stop them with `quorate down --dir {directory}`",
+                EXIT_FAILED,
             ) from None
         cluster.leave()
         if json_output:
             print_json(description)
             return
-        typer.echo(f"kafka {description['kafka']}")
+        echo(f"kafka {description['kafka']}")
         for node in description["nodes"]:
-            page = f"  page {node['web']}/" if node["web"] else ""
-            typer.echo(f"{node['name']}  api {node['api']}{page}  pid {node['pid']}  {node['data_dir']}")
-        typer.echo(f"try: quorate nodes --dir {directory}")
+            page = f"  web UI {node['web']}/" if node["web"] else ""
+            echo(f"{node['name']}  api {node['api']}{page}  pid {node['pid']}  {node['data_dir']}")
+        echo(f"try: quorate nodes --dir {directory}")

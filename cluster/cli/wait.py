@@ -5,8 +5,9 @@ from __future__ import annotations
 import typer
 
 from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, TimeoutOption, print_json
-from quorate.cluster.cli.status import KeysArgument, describe, sentence
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, TimeoutOption
+from quorate.cluster.cli.status import describe, sentence
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.task import TaskState
 
@@ -20,6 +21,6 @@ def wait(client: Client, keys: KeysArgument, timeout_s: TimeoutOption = 60.0, js
         print_json([describe(one) for one in statuses])
     else:
         for one in statuses:
-            typer.echo(sentence(one))
+            echo(sentence(one))
     if any(one.state is not TaskState.DONE for one in statuses):
         raise typer.Exit(EXIT_FAILED)

@@ -13,6 +13,7 @@ import typer
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.module_path import look_here_too
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, ending
+from quorate.cluster.cli.terminal import echo
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.task import LogForm
 
@@ -76,7 +77,7 @@ def worker(
         raise ending(str(error), EXIT_FAILED) from None
     except ExecutorError as error:
         raise ending(str(error), EXIT_REFUSED) from None
-    typer.echo(f"worker for {node} is ready")
+    echo(f"worker for {node} is ready")
     try:
         while not stop.wait(LOOK_S) and not running.wait(0.0):
             pass

@@ -10,9 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from quorate.cluster.engine.members.node_news import limits_version
 from quorate.cluster.engine.tables.drains import NODE, drained_nodes, is_drain, refuse_drain, stored_drain
 from quorate.cluster.engine.tables.limits import Verb, command
-from quorate.cluster.engine.tables.totals import is_over_all, stored_subject
+from quorate.cluster.engine.tables.totals import is_over_all, set_command, stored_subject
 from quorate.cluster.kafka.eviction import is_refused
 from quorate.cluster.node.limits_in_force import LimitsInForce
 from quorate.cluster.node.unique_store import UNIQUE_VALUE
@@ -57,17 +58,26 @@ class OperatorChanges:
             raise Refused(f"a limit cannot be {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
         with ledger_errors("quorate limit list"):
-            if verb == Verb.SET and is_over_all(subject):
+            who = who or "unknown"
+            change = command(Verb(verb), stored_drain(stored_subject(subject)), value, who)
+            if verb == Verb.SET and is_over_all(subject) and value is not None:
                 self._keys.share([], timeout_s=timeout_s)  # refused while a member does not know it
+                change = set_command(subject, value, who, self._limits_versions())
             if verb == Verb.PAUSE and is_drain(subject):
                 self._check_drain(subject.removeprefix(NODE))
-            subject = stored_drain(stored_subject(subject))
-            number, at_ms = self._keys.command(
-                command(Verb(verb), subject, value, who or "unknown"), timeout_s=timeout_s
-            )
+            number, at_ms = self._keys.command(change, timeout_s=timeout_s)
         self._limiting.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         while verb == Verb.PURGE and time.time() * 1000 < at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)  # what the caller submits from now on is not of the purged millisecond
+
+    def _limits_versions(self) -> dict[str, int | None]:
+        """Return the version of the limits command that each other node reports, voting or not."""
+        keys = self._keys
+        statuses, linked = keys.peer_status(), keys.linked()
+        others = sorted({*keys.nodes(), *linked} - {keys.statistics().node})
+        return {
+            node: limits_version(statuses[node][1]) if node in linked and node in statuses else None for node in others
+        }
 
     def _check_drain(self, node: str) -> None:
         keys = self._keys

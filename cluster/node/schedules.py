@@ -5,6 +5,7 @@ The rules of what makes sense (cron expressions, time zones, handlers) are asked
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Sequence
 
@@ -14,12 +15,14 @@ from quorate.cluster.engine.schedules.schedule_page import page_of
 from quorate.cluster.engine.tables.schedules import SchedulesTable, add, change, overtake
 from quorate.cluster.node.changes import ledger_errors
 from quorate.cluster.node.submits import Submits
-from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.schedule import Schedule, cron_warnings
 from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import KeyService
 from quorate.consensus import Refused as RefusedByLedger
 
 SHOWS_IT = "quorate schedule list"
+
+_log = logging.getLogger(__name__)
 
 
 class Schedules:
@@ -31,6 +34,8 @@ class Schedules:
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         wanted = checked(schedule)
         self._submits.check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
+        for warning in cron_warnings(wanted.cron):
+            _log.warning("cron_step_is_uneven name=%s: %s", wanted.name, warning)
         command = add(wanted, who or "unknown", is_replacing=is_replacing)
         with ledger_errors(SHOWS_IT):
             return bool(self._keys.command(command, timeout_s=timeout_s))

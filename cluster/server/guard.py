@@ -18,6 +18,7 @@ from quorate.consensus import TlsFiles
 from quorate.executor.errors import ExecutorError
 from quorate.executor.remote_workers.access import is_loopback
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
+from quorate.executor.text_files import UnreadableFile, read_text_file
 
 SCHEME = "Bearer "
 OWN = "/quorate.v1.Quorate/"
@@ -39,7 +40,7 @@ class Guard:
         """Raises `SettingsError` for a file that cannot be used."""
         callers: Sequence[Caller] = ()
         if settings.api_tokens is not None:
-            callers = read_callers(_read(settings.api_tokens).decode("utf-8", "replace"), str(settings.api_tokens))
+            callers = read_callers(_read(settings.api_tokens), str(settings.api_tokens))
         if not is_loopback(settings.bound(settings.api)) and not settings.api_tls:
             _log.warning(
                 "api_is_open api=%s: %s; see --api-tls and --api-tokens",
@@ -110,8 +111,8 @@ def _credentials(
         raise SettingsError(f"--api-tls: {error}") from None
 
 
-def _read(path: Path) -> bytes:
+def _read(path: Path) -> str:
     try:
-        return path.read_bytes()
-    except OSError as error:
-        raise SettingsError(f"{path} cannot be read: {error.strerror}") from None
+        return read_text_file(path, or_latin_1=True)  # tokens are ASCII; only names and comments can differ
+    except UnreadableFile as error:
+        raise SettingsError(f"{path} {error}") from None

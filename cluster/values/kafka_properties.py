@@ -13,6 +13,7 @@ from typing import Any
 
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.executor.text_files import UnreadableFile, read_text_file
 
 ENVIRONMENT = "QUORATE_KAFKA_"
 PAGE = "see docs/operate/kafka.md"
@@ -129,26 +130,17 @@ def properties_of_table(table: Mapping[str, Any], where: str, prefix: str = "") 
 def read_properties_file(path: Path) -> dict[str, str]:
     """As Java reads it, and whatever editor saved it. Raises `SettingsError`, which names a line and never quotes its value."""
     try:
-        data = path.read_bytes()
-    except OSError as error:
-        raise SettingsError(f"--kafka-config {path} cannot be read: {error.strerror}") from None
+        text = read_text_file(path, or_latin_1=True)  # Java's own encoding for these files
+    except UnreadableFile as error:
+        raise SettingsError(f"--kafka-config {path} {error}") from None
     found: dict[str, str] = {}
-    for number, line in _logical_lines(_text(data)):
+    for number, line in _logical_lines(text):
         parts = re.fullmatch(r"((?:[^\\=:\s]|\\.)+)(?:\s*[=:]\s*|\s+|$)(.*)", line, re.DOTALL)
         if parts is None:
             raise SettingsError(f"--kafka-config {path}, line {number} is no property: expected name=value")
         name, value = map(_unescaped, parts.groups())
         found[_checked_name(name, f"--kafka-config {path}, line {number}")] = value.strip()
     return found
-
-
-def _text(data: bytes) -> str:
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        return data.decode("utf-16", "replace")
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        return data.decode("latin-1")  # Java's own
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
@@ -214,11 +206,9 @@ def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]
         if held in properties:
             raise SettingsError(f"{held} and {name} were both given: use one")
         try:
-            text = Path(value).read_text(encoding="utf-8-sig").rstrip("\r\n")
-        except OSError as error:
-            raise SettingsError(f"the file that {name} names cannot be read: {error.strerror}") from None
-        except UnicodeDecodeError:
-            raise SettingsError(f"the file that {name} names holds no text") from None
+            text = read_text_file(Path(value)).rstrip("\r\n").replace("\r\n", "\n")
+        except UnreadableFile as error:
+            raise SettingsError(f"the file that {name} names {error}") from None
         if not text:
             raise SettingsError(f"the file that {name} names is empty")
         yield held, text

@@ -7,7 +7,17 @@ a cron expression or a time zone is may change with a library, and the replicas 
 from __future__ import annotations
 
 import enum
+import re
 from dataclasses import dataclass
+
+# Of each cron field: its unit, the period after which its count restarts, and how many values it has
+_CRON_FIELDS = (
+    ("minute", "hour", 60),
+    ("hour", "day", 24),
+    ("day", "month", 31),
+    ("month", "year", 12),
+    ("day", "week", 7),
+)
 
 
 class Misfire(enum.StrEnum):
@@ -47,3 +57,19 @@ class Schedule:
     jitter_ms: int = 0
     time_argument: str = ""
     expires_ms: int = 0
+
+
+def cron_warnings(cron: str) -> list[str]:
+    """Return a warning for each step that reads like an interval but is not one, such as `*/90` or `*/45` minutes."""
+    warnings = []
+    for text, (unit, period, size) in zip(cron.split(), _CRON_FIELDS, strict=False):
+        for found in re.finditer(r"(?:^|,)((\*|\w+-\w+|\w+)/(\d{1,9}))", text):
+            step = int(found[3])
+            is_uneven = found[2] == "*" and unit != "day" and step and size % step  # months differ in length anyway
+            if step > size or is_uneven:
+                effect = f"it matches only once per {period}" if step > size else "the last gap is shorter"
+                warnings.append(
+                    f"{found[1]!r} does not mean every {step} {unit}s: cron restarts the count each {period}, so "
+                    f"{effect}. For a fixed interval use --every (every_s in Python)"
+                )
+    return warnings

@@ -19,6 +19,7 @@ from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_table
 from quorate.executor import Guarantee
 from quorate.executor.task import LogForm
+from quorate.executor.text_files import UnreadableFile, read_text_file
 
 RESULT_TTL_S = 86_400.0  # a day: who has not asked by then mostly never does
 YEAR_S = 366 * 86_400.0
@@ -28,143 +29,213 @@ YEAR_S = 366 * 86_400.0
 class NodeSettings:
     """Addresses are "host:port". A setting that all nodes must share says so."""
 
-    listen: str = field(metadata=about("H:P of this member for the Raft group.", is_address=True))
-    data_dir: Path = field(metadata=about("Journal and snapshots of this member."))
-    kafka: str = field(default="", metadata=about("H:P[,H:P] of the Kafka brokers.", is_address=True))
+    listen: str = field(
+        metadata=about(
+            "HOST:PORT at which other nodes reach this node for Raft. It also identifies the node in the cluster.",
+            is_address=True,
+        )
+    )
+    data_dir: Path = field(
+        metadata=about("Directory for this node's Raft log and snapshots. Keep it on persistent storage.")
+    )
+    kafka: str = field(
+        default="",
+        metadata=about("Comma-separated HOST:PORT addresses of the Kafka bootstrap brokers.", is_address=True),
+    )
     kafka_config: Path | None = field(
         default=None,
         metadata=about(
-            "Properties file with what a secured Kafka wants, as Java clients have it; or set QUORATE_KAFKA_<PROPERTY>."
+            "Kafka client properties file in Java format, for TLS and SASL settings. Or set QUORATE_KAFKA_<PROPERTY>."
         ),
     )
     kafka_properties: Mapping[str, str] = field(default_factory=dict, repr=False)  # of the environment and [kafka]
     handlers: tuple[str, ...] = field(
-        default=(), metadata=about("Modules that declare handlers: M[,M]; installed, or in this directory.")
+        default=(),
+        metadata=about(
+            "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
+        ),
     )
-    java: tuple[str, ...] = field(
-        default=(), metadata=about("Jars with handlers: A.jar[,B.jar]. See docs/use/languages.md.")
-    )
+    java: tuple[str, ...] = field(default=(), metadata=about("Comma-separated JAR files with Java handlers."))
     java_options: tuple[str, ...] = field(
-        default=(), metadata=about("For the JVM of these jars: --java-options=-Xmx1g", are_words=True)
+        default=(), metadata=about("JVM options for the Java handlers, such as --java-options=-Xmx1g.", are_words=True)
     )
-    native: tuple[str, ...] = field(default=(), metadata=about("Shared libraries with handlers in C: A.so[,B.so]."))
-    http: tuple[str, ...] = field(default=(), metadata=about("HTTP services that are handlers: NAME=URL[,NAME=URL]."))
+    native: tuple[str, ...] = field(
+        default=(), metadata=about("Comma-separated shared libraries (.so) with C handlers.")
+    )
+    http: tuple[str, ...] = field(
+        default=(), metadata=about("Comma-separated NAME=URL pairs of HTTP services to use as handlers.")
+    )
     workers_listen: str | None = field(
-        default=None, metadata=about("H:P where remote workers connect.", is_address=True)
+        default=None,
+        metadata=about("HOST:PORT on which to accept remote workers. Default: no remote workers.", is_address=True),
     )
     workers_token_file: Path | None = field(
         default=None,
         metadata=about(
-            "File with a token that remote workers show, in place of certificates; or set QUORATE_WORKERS_TOKEN."
+            "File with the token that authenticates remote workers, as an alternative to client certificates. Or "
+            "set QUORATE_WORKERS_TOKEN."
         ),
     )
     peers: tuple[str, ...] = field(
-        default=(), metadata=about("H:P,H:P of the members; empty: a group of one.", is_address=True)
+        default=(),
+        metadata=about(
+            "Comma-separated --listen addresses of the cluster's voting nodes. Default: a single-node cluster.",
+            is_address=True,
+        ),
     )
     api: str = field(
         default="",
         metadata=about(
-            "H:P for applications; default: the port after --listen.", is_address=True, env="QUORATE_NODE_API"
+            "HOST:PORT of the gRPC API that clients connect to. Default: the --listen port plus one.",
+            is_address=True,
+            env="QUORATE_NODE_API",
         ),
     )
     submit_port: int = field(
         default=0,
         metadata=about(
-            "Port beside --api where clients submit faster; they learn of it from the node. 0: any that is free; -1: none.",
+            "Additional port for faster submits, on the --api host. Clients discover it automatically. 0: any "
+            "free port; -1: disabled.",
             between=(-1, 65_535),
         ),
     )
     bind: str = field(
         default="",
         metadata=about(
-            "Where this node listens when others call it by other addresses: HOST for all ports, as 0.0.0.0, and PORT=H:P for "
-            "one that is mapped. Default: as they call it."
+            "Local addresses to bind when they differ from the advertised ones: a HOST for all ports (such as "
+            "0.0.0.0), or PORT=HOST:PORT for one mapped port. Separate entries with commas. Default: the "
+            "advertised addresses."
         ),
     )
-    prefix: str = field(default="quorate", metadata=about("First part of the topics' names."))
-    name: str = field(default="", metadata=about("For people; default: --listen."))
-    acks: str = field(default="1", metadata=about("When a submit counts as stored: 1 or all.", one_of=("1", "all")))
+    prefix: str = field(
+        default="quorate", metadata=about("Prefix of the Kafka topic names. Must be the same on all nodes.")
+    )
+    name: str = field(
+        default="",
+        metadata=about("Name of this node in logs, commands and the web UI. Default: derived from --listen."),
+    )
+    acks: str = field(
+        default="1",
+        metadata=about(
+            "Kafka acknowledgments required before a submit returns: 1 (the partition leader) or all (all "
+            "in-sync replicas). With 1, a broker failure can lose accepted tasks.",
+            one_of=("1", "all"),
+        ),
+    )
     workers: int | None = field(
         default=None,
         metadata=about(
-            "Processes that may run long tasks at once; one more is for short ones. Default: one a core, two at least.",
+            "Worker processes that may run long tasks concurrently; one more is reserved for short tasks. "
+            "Default: one per CPU core, at least two.",
             between=(1, 256),
         ),
     )
     cluster: str = field(default="quorate", metadata={})  # for embedders: no flag
     max_backlog_s: float = field(
         default=86_400.0,
-        metadata=about("Refuse submits to a lane that has so many seconds of work waiting.", between=(1.0, YEAR_S)),
+        metadata=about(
+            "Backpressure threshold: reject submits to a lane whose queued work is estimated to take longer than this.",
+            between=(1.0, YEAR_S),
+        ),
     )
     join: bool = field(
-        default=False, metadata=about("Join the group of --peers: work without a vote, until `quorate member add`.")
+        default=False,
+        metadata=about(
+            "Join the existing cluster named by --peers as a non-voting node. `quorate member add` makes it a voter."
+        ),
     )
     replace_after_s: float = field(
         default=0.0,
         metadata=about(
-            "Give the vote of a member that is away for so many seconds to a node without one; 0: never. The same on all nodes.",
+            "Replace a voter with a non-voting node after it has been unreachable this long. 0: never. Must be "
+            "the same on all nodes.",
             between=(0.0, YEAR_S),
         ),
     )
     sync: str = field(
         default="always",
         metadata=about(
-            "always: marks are on disk before they count. interval: faster; the last 0.2 s of marks may be lost with the power.",
+            "When the Raft log is flushed to disk. always: before a change counts as committed. interval: "
+            "faster, but a power failure can lose the last 0.2 s of changes, including task completions.",
             one_of=("always", "interval"),
         ),
     )
     guarantee: str = field(
         default=Guarantee.AT_LEAST_ONCE.value,
         metadata=about(
-            "Of handlers that declare none: at-least-once, exactly-once or at-most-once. The same on all nodes.",
+            "Delivery guarantee for handlers that do not declare one: at-least-once, exactly-once or "
+            "at-most-once. Must be the same on all nodes.",
             one_of=tuple(Guarantee),
         ),
     )
     result_ttl_s: float = field(
         default=RESULT_TTL_S,
-        metadata=about("Keep what handlers return for so many seconds. The same on all nodes.", between=(1.0, YEAR_S)),
+        metadata=about("How long task results are kept. Must be the same on all nodes.", between=(1.0, YEAR_S)),
     )
     history_mb: int = field(
         default=256,
         metadata=about(
-            "Keep what ran lately in so many megabytes of Kafka (a few bytes a task); 0: not at all. The same on all nodes.",
+            "Megabytes of Kafka storage for the history of recent runs (a few bytes per task). 0: no history. "
+            "Must be the same on all nodes.",
             between=(0, 1_000_000),
         ),
     )
     tls_dir: Path | None = field(
-        default=None, metadata=about("Certificates of this member, as `quorate certs` makes them.")
+        default=None,
+        metadata=about(
+            "Directory with this node's TLS certificates, as created by `quorate certs`. Enables mutual TLS "
+            "between nodes."
+        ),
     )
-    api_tls: bool = field(default=False, metadata=about("Encrypt the API, by the certificates of --tls-dir."))
+    api_tls: bool = field(default=False, metadata=about("Serve the API over TLS, using the certificates in --tls-dir."))
     api_tokens: Path | None = field(
         default=None,
-        metadata=about("File of who may call the API, a line for each: read, submit or operate, a name and a token."),
+        metadata=about(
+            "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit or "
+            "operate."
+        ),
     )
-    insecure: bool = field(default=False, metadata=about("Members speak without TLS beyond this machine."))
+    insecure: bool = field(
+        default=False,
+        metadata=about(
+            "Allow unencrypted, unauthenticated connections between nodes on addresses other than loopback."
+        ),
+    )
     entry_points: tuple[str, ...] = field(
-        default=(), metadata=about("Names of entry points `quorate.handlers` of installed packages, comma-separated.")
+        default=(),
+        metadata=about("Comma-separated names of `quorate.handlers` entry points to load from installed packages."),
     )
     plugins: Path | None = field(
         default=None,
-        metadata=about("Directory of plugins, which is watched: packages, modules, zips and wheels with handlers."),
+        metadata=about(
+            "Directory of handler plugins (packages, modules, zip files and wheels). Changes are loaded automatically."
+        ),
     )
     grace_s: float = field(
         default=10.0,
-        metadata=about("On SIGTERM, let tasks that run finish for so many seconds.", between=(0.0, 86_400.0)),
+        metadata=about(
+            "Graceful shutdown period: how long running tasks may continue after SIGTERM.", between=(0.0, 86_400.0)
+        ),
     )
     log: str = field(
         default=LogForm.TEXT.value,
         metadata=about(
-            "How lines of the log look, with those of handlers; json: an object each.", one_of=tuple(LogForm)
+            "Log format, also for the output of handlers: text, or json for one object per line.", one_of=tuple(LogForm)
         ),
     )
     probes: str = field(
         default="",
         metadata=about(
-            "H:P of an HTTP server: the web page, /metrics, and for orchestrators /livez and /readyz.", is_address=True
+            "HOST:PORT of the HTTP server for the web UI, /metrics, and the /livez and /readyz health checks. "
+            "Default: no HTTP server.",
+            is_address=True,
         ),
     )
     plugin_key: Path | None = field(
-        default=None, metadata=about("Ed25519 public key (PEM): load only plugins that are signed with it.")
+        default=None,
+        metadata=about(
+            "Ed25519 public key in PEM format. Only plugins signed with the matching private key are loaded."
+        ),
     )
 
     def checked(self) -> NodeSettings:
@@ -217,7 +288,7 @@ class NodeSettings:
             (self.api == self.listen, f"--api and --listen are both {self.api}: give them different ports"),
             (
                 self.workers_listen in (self.listen, self.api),
-                f"--workers-listen is {self.workers_listen}, which is taken by this node itself",
+                f"--workers-listen is {self.workers_listen}, which is already used by --listen or --api: choose another port",
             ),
             (
                 self.workers_token_file is not None and self.workers_listen is None,
@@ -227,12 +298,9 @@ class NodeSettings:
             (unnamed, f"--http has {(unnamed or [''])[0]!r}: expected NAME=URL"),
             (
                 self.join and not set(self.peers) - {self.listen},
-                "--join needs --peers: name members of the group that this node is to join",
+                "--join needs --peers: give the addresses of nodes in the cluster to join",
             ),
-            (
-                self.insecure and self.tls_dir is not None,
-                "--insecure and --tls-dir were both given: with certificates nothing is insecure",
-            ),
+            (self.insecure and self.tls_dir is not None, "--insecure and --tls-dir were both given: use one"),
             (
                 not any(sources) and not self.workers_listen,
                 "no handlers: name modules with --handlers, or give --entry-points, --plugins, --java, --native, --http "
@@ -240,7 +308,7 @@ class NodeSettings:
             ),
             (
                 self.plugin_key is not None and self.plugins is None,
-                "--plugin-key is for plugins: name their directory with --plugins",
+                "--plugin-key needs --plugins: give the plugin directory",
             ),
             (missing, "{} has {!r}: there is no such file".format(*(missing or [("", "")])[0])),
             (
@@ -279,11 +347,11 @@ def read_settings(path: Path, known: Set[str], switches: Set[str] = frozenset())
     true or false. Those of the table [kafka] are named as in "kafka.sasl.username". Raises `SettingsError`.
     """
     try:
-        found = tomllib.loads(path.read_text())
-    except OSError as error:
-        raise SettingsError(f"--config {path} cannot be read: {error.strerror}") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise SettingsError(f"--config {path} is no TOML: {error}") from error
+        found = tomllib.loads(read_text_file(path))
+    except UnreadableFile as error:
+        raise SettingsError(f"--config {path} {error}") from None
+    except (tomllib.TOMLDecodeError, RecursionError) as error:
+        raise SettingsError(f"--config {path} is not valid TOML: {error}") from None
     settings: dict[str, str] = {}
     for name, value in found.items():
         option = name.replace("-", "_")
@@ -293,7 +361,7 @@ def read_settings(path: Path, known: Set[str], switches: Set[str] = frozenset())
             continue
         if option not in known:
             names = ", ".join(sorted(known))
-            raise SettingsError(f"--config {path} has unknown setting {name!r}: known are {names}")
+            raise SettingsError(f"--config {path} has unknown setting {name!r}: the settings are {names}")
         if option in switches:
             if not isinstance(value, bool):
                 raise SettingsError(f"--config {path}: {name} must be true or false")
@@ -303,5 +371,5 @@ def read_settings(path: Path, known: Set[str], switches: Set[str] = frozenset())
         elif isinstance(value, str | int | float) and not isinstance(value, bool):
             settings[option] = str(value)
         else:
-            raise SettingsError(f"--config {path}: {name} must be text, a number or a list of texts")
+            raise SettingsError(f"--config {path}: {name} must be a string, a number or a list of strings")
     return settings

@@ -7,8 +7,10 @@ told apart by what happens then: it *runs*, ahead of all that waits in its lane,
 from __future__ import annotations
 
 import enum
+import re
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
+from zoneinfo import ZoneInfo, available_timezones
 
 from quorate.cluster.values.delay_tiers import DUE_MAX_S, due_ms
 from quorate.cluster.values.errors import Refused
@@ -16,6 +18,7 @@ from quorate.cluster.values.task import NewTask
 
 DAY_S = 86_400.0
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_DATE_WITH_OFFSET = re.compile(r"\d{4}-\d\d-\d\d[+-]")
 
 
 class WhenDue(enum.StrEnum):
@@ -37,15 +40,41 @@ def wall_ms(at: datetime) -> int:
     return -((_EPOCH - at) // timedelta(milliseconds=1))
 
 
-def read_moment(text: str) -> datetime:
-    """ISO 8601 with its offset from UTC, as in 2027-01-31T09:00+01:00. Raises `Refused`."""
+def find_zone(name: str) -> ZoneInfo:
+    """Return the IANA time zone with this name, in any letter case. Raises `Refused`."""
     try:
-        found = datetime.fromisoformat(text)
+        return ZoneInfo(name)
+    except (ValueError, OSError, LookupError):  # what bad names, folders and missing files raise
+        for known in available_timezones():
+            if known.lower() == name.lower() and known != name:
+                return ZoneInfo(known)
+    raise Refused(f"unknown time zone {name[:50]!r}: use an IANA name such as Europe/Berlin")
+
+
+def read_moment(text: str, zone: str = "") -> datetime:
+    """Parse an ISO 8601 time. One without a UTC offset is read in `zone`, if that is given. Raises `Refused`."""
+    try:
+        if _DATE_WITH_OFFSET.match(text.strip()):  # Python would read the offset as the time of day
+            raise ValueError(text)
+        found = datetime.fromisoformat(text.strip().upper())
     except ValueError:
-        raise Refused(f"{text[:40]!r} is no time: write 2027-01-31T09:00+01:00, or ..Z for UTC") from None
-    if found.utcoffset() is None:
-        raise Refused(f"{text} has no time zone: write {text}+01:00, or {text}Z for UTC")
-    return found
+        raise Refused(
+            f"{text[:40]!r} is not an ISO 8601 time: write 2027-01-31T09:00+01:00, or 2027-01-31T08:00Z for UTC"
+        ) from None
+    if found.utcoffset() is not None:
+        return found
+    if not zone.strip():
+        raise Refused(f"{text} has no time zone: write {_iso(found)}+01:00, or {_iso(found)}Z for UTC")
+    first, second = (found.replace(tzinfo=find_zone(zone.strip()), fold=fold) for fold in (0, 1))
+    if first.utcoffset() != second.utcoffset():
+        raise Refused(
+            f"{text} is skipped or repeated in {zone} because the clocks change: write {_iso(first)} or {_iso(second)}"
+        )
+    return first
+
+
+def _iso(time: datetime) -> str:
+    return time.isoformat(timespec="auto" if time.second or time.microsecond else "minutes")
 
 
 class Times(NamedTuple):

@@ -18,6 +18,7 @@ import grpc
 from quorate.executor.errors import ExecutorError
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
 from quorate.executor.remote_workers.tls_diagnosis import context_of, tls_trouble
+from quorate.executor.text_files import UnreadableFile, read_text_file
 
 TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
 TOKEN_CHARS_MIN = 16
@@ -80,7 +81,10 @@ class Access:
 
 def read_token(file: Path | None) -> str | None:
     """From this file, or else from the environment; None: there is none. Raises ExecutorError."""
-    found = os.environ.get(TOKEN_VARIABLE) if file is None else _read(file).decode("utf-8", "replace")
+    try:
+        found = os.environ.get(TOKEN_VARIABLE) if file is None else read_text_file(file, or_latin_1=True)
+    except UnreadableFile as error:
+        raise ExecutorError(f"{file} {error}") from None
     if found is None:
         return None
     token, where = found.strip(), TOKEN_VARIABLE if file is None else str(file)

@@ -11,6 +11,7 @@ import logging
 import os
 
 from quorate.executor.log_lines import LoggedTask, lines_of
+from quorate.executor.printable import printable_json
 from quorate.executor.task import LogForm
 
 STDERR = 2
@@ -22,7 +23,7 @@ class TaskLines:
 
     def printed(self, line: str, task: LoggedTask | None) -> None:
         if line.startswith("{") and line.endswith("}"):
-            self.write(line)
+            self.write(printable_json(line))
         elif line:
             self.logged(logging.makeLogRecord({"name": "output", "levelname": "INFO", "msg": line}), task)
 

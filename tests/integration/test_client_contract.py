@@ -495,7 +495,7 @@ def test_a_schedule_gives_its_handler_the_fire_time(client: Client, tmp_path: Pa
     ("options", "words"),
     [
         ({"cron": "61 * * * *"}, "cron expression"),
-        ({"cron": "@daily", "zone": "Mars"}, "no time zone 'Mars'"),
+        ({"cron": "@daily", "zone": "Mars"}, "unknown time zone 'Mars'"),
         ({}, "give one of cron, every and at"),
         ({"every_s": 0.5}, "use 1 s to 366 days"),
     ],

@@ -389,6 +389,8 @@ def test_a_rate_holds_over_all_nodes(steered: Steered) -> None:
     assert starts[-1] - began > 120 / 20 - 1
     for second in range(int(starts[-1] - began)):
         assert sum(began + second <= at < began + second + 1 for at in starts) <= 20 + 2 * 3
+    steered.client.set_limit("rate:free", 60_000)  # a newer ledger command, which all three nodes must report to know
+    assert ("rate:free", 60_000) in [(one.subject, one.value) for one in steered.client.limits().numbers]
     steered.client.clear_limit("rate:free")
 
 

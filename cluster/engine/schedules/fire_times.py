@@ -10,9 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import takewhile
-from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
+
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.timing import find_zone
 
 CRON_FIELDS = "minute, hour, day of month, month, day of week"
 ALIASES = {
@@ -38,12 +40,12 @@ class FireTimes:
         self, *, cron: str = "", every_ms: int = 0, at_ms: int = 0, zone: str = "UTC", added_ms: int = 0
     ) -> None:
         self.cron = " ".join(ALIASES.get(cron.strip().lower(), cron).split())
-        self.zone = zone.strip() or "UTC"
         self._every_ms, self._at_ms, self._added_ms = every_ms, at_ms, added_ms
         try:
-            self._zone = ZoneInfo(self.zone)
-        except (ValueError, OSError, LookupError):  # what bad names, folders and missing files raise
-            raise ScheduleError(f"no time zone {self.zone[:50]!r}: use a name such as Europe/Berlin") from None
+            self._zone = find_zone(zone.strip() or "UTC")
+        except Refused as error:
+            raise ScheduleError(str(error)) from None
+        self.zone = self._zone.key  # the official spelling, which older nodes need
         if self.cron:
             if len(self.cron.split()) != 5:
                 raise ScheduleError(f"cron expression {self.cron[:80]!r}: expected {CRON_FIELDS}")

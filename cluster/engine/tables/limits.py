@@ -35,6 +35,10 @@ NUMBERS = {  # subject -> least and greatest value
     "max-backlog-s": (1, 366 * 86_400),
 }
 RUNNING = (1, 10_000)  # of a handler or lane at once on each node; none at all is a pause
+# Version 2 of the command (release 0.3) may set a value up to `LARGE_MAX`. Version 1 keeps its bounds forever, so that old
+# log entries replay to the same state. Snapshots are the same in both.
+COMMAND_VERSION = 2
+LARGE_MAX = 60_000_000
 
 
 class Verb(enum.StrEnum):
@@ -121,6 +125,8 @@ class LimitsTable:
         match command:
             case [int(), str(verb), str(subject), None | int() as value, str(who)] if verb in tuple(Verb):
                 state = changed(self.state, Verb(verb), subject, value, who=who, at_ms=context.time_ms)
+            case [int(), Verb.SET, str(subject), int(value), str(who), 2]:
+                state = changed(self.state, Verb.SET, subject, value, who=who, at_ms=context.time_ms, is_large=True)
             case _:
                 raise CommandRefused("malformed change of a limit")
         if state is not self.state:
@@ -143,7 +149,14 @@ def command(verb: Verb, subject: str, value: int | None, who: str) -> list[Any]:
     return [OPCODE, str(verb), subject, value, who[:WHO_CHARACTERS_MAX]]
 
 
-def changed(state: LimitsState, verb: Verb, subject: str, value: int | None, *, who: str, at_ms: int) -> LimitsState:
+def large_command(subject: str, value: int, who: str) -> list[Any]:
+    """Return a command that sets a value above `RUNNING`. Propose it only when every node knows `COMMAND_VERSION`."""
+    return [*command(Verb.SET, subject, value, who), COMMAND_VERSION]
+
+
+def changed(
+    state: LimitsState, verb: Verb, subject: str, value: int | None, *, who: str, at_ms: int, is_large: bool = False
+) -> LimitsState:
     """The state after the change; the very same one when it changes nothing. Raises `CommandRefused`."""
     if len(who) > WHO_CHARACTERS_MAX:
         raise CommandRefused(f"the name of who changes a limit has more than {WHO_CHARACTERS_MAX} characters")
@@ -153,6 +166,8 @@ def changed(state: LimitsState, verb: Verb, subject: str, value: int | None, *, 
     match verb:
         case Verb.SET:
             least, greatest = _bounds(subject)
+            if is_large and subject not in NUMBERS:
+                greatest = LARGE_MAX
             if not least <= (value or 0) <= greatest:
                 raise CommandRefused(f"{subject} is {value}: use {least} to {greatest}")
             if state.value(subject) == value:

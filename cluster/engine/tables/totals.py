@@ -8,8 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from typing import Any
 
-from quorate.cluster.engine.tables.limits import LimitsState
+from quorate.cluster.engine.tables.limits import (
+    COMMAND_VERSION,
+    LARGE_MAX,
+    RUNNING,
+    LimitsState,
+    Verb,
+    command,
+    large_command,
+)
+from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor import Limits
 
 TOTAL, RATE, TENANT, HANDLER = "total:", "rate:", "tenant:", "handler:"
@@ -27,6 +37,28 @@ def stored_subject(subject: str) -> str:
         if subject.startswith(sort):
             return HANDLER + subject.removeprefix(sort) + ending
     return subject
+
+
+def set_command(subject: str, value: int, who: str, versions: Mapping[str, int | None]) -> list[Any]:
+    """Return the ledger command that sets a cluster-wide limit. Raises `Refused` or `Unavailable`.
+
+    `versions` has the newest version of the command that each other node knows, or None if the node has not reported it.
+    An older node would refuse a newer command, and its ledger would differ from then on.
+    """
+    least, greatest = RUNNING[0], LARGE_MAX if subject.startswith(RATE) else RUNNING[1]
+    if not least <= value <= greatest:
+        unit = "starts per minute" if subject.startswith(RATE) else "concurrent tasks"
+        raise Refused(f"{subject} is {value}: use {least} to {greatest} {unit}")
+    if value <= RUNNING[1]:
+        return command(Verb.SET, stored_subject(subject), value, who)
+    needs = f"a rate limit above {RUNNING[1]} per minute needs Quorate 0.3 or later on every node"
+    if older := [node for node, version in versions.items() if version is not None and version < COMMAND_VERSION]:
+        raise Refused(f"{needs}: upgrade {', '.join(older)} first")
+    if silent := [node for node, version in versions.items() if version is None]:
+        raise Unavailable(
+            f"nothing was changed: {needs}, and the version of {', '.join(silent)} is not known; try again when all are up"
+        )
+    return large_command(stored_subject(subject), value, who)
 
 
 def shown_subject(subject: str) -> str:

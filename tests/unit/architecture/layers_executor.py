@@ -17,6 +17,8 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/linux_calls.py",
         "executor/fields.py",
         "executor/plain_values.py",
+        "executor/printable.py",
+        "executor/text_files.py",
         "executor/waiting.py",
     ),
     ("executor/time_zones.py",),

@@ -23,7 +23,7 @@ NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["submit", "add", "--args", "{", "--api", "h:1"], "--args is no JSON"),
+        (["submit", "add", "--args", "{", "--api", "h:1"], "--args is not valid JSON"),
         (["submit", "add", "--args", "3", "--api", "h:1"], "list or an object"),
         (["submit", "--api", "h:1"], "NAME"),
         (["submit", "add"], "QUORATE_API"),
@@ -82,13 +82,14 @@ def test_no_answering_node_ends_with_3() -> None:
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("{", "line 2 is no JSON"),
+        ("{", "line 2 is not valid JSON"),
         ("[]", "line 2: expected an object"),
         ('{"args": []}', "line 2 names no handler"),
         ('{"handler": "x", "args": 1}', "line 2: args must be"),
-        ('{"handler": "x", "delay": 1}', "line 2 has 'delay'"),
-        ('{"handler": "x", "unique": 7}', "line 2: unique must be text"),
-        ('{"handler": "x", "unique_for_s": "7"}', "line 2: unique_for_s must be a number"),
+        ('{"handler": "x", "delay": 1}', "line 2 has the unknown field 'delay'"),
+        ('{"handler": "x", "unique": 7}', "line 2: unique must be a string"),
+        ('{"handler": "x", "unique_for_s": [7]}', "line 2: unique_for_s must be a number"),
+        ('{"handler": "x", "unique_for_s": "soon"}', "line 2: unique_for_s is 'soon', which is not a duration"),
         ('{"handler": "x", "guarantee": "twice"}', "line 2: guarantee 'twice': use one of"),
     ],
 )

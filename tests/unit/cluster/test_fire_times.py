@@ -157,9 +157,9 @@ def test_the_newest_of_many_years_is_found_soon() -> None:
         ("* * * * * *", "UTC", "expected minute, hour"),
         ("61 * * * *", "UTC", "Bad minute"),
         ("0 0 30 2 *", "UTC", "Bad day-of-month"),
-        ("0 0 * * *", "Mars/Olympus", "no time zone 'Mars/Olympus'"),
-        ("0 0 * * *", "../etc/passwd", "no time zone"),
-        ("0 0 * * *", "Europe", "no time zone"),
+        ("0 0 * * *", "Mars/Olympus", "unknown time zone 'Mars/Olympus'"),
+        ("0 0 * * *", "../etc/passwd", "unknown time zone"),
+        ("0 0 * * *", "Europe", "unknown time zone"),
     ],
 )
 def test_what_is_no_schedule_is_named(cron: str, zone: str, said: str) -> None:

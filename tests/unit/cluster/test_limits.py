@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
+from quorate.cluster.engine.members.node_news import NodeNews, encode_news, limits_version
 from quorate.cluster.engine.tables.limits import (
+    COMMAND_VERSION,
     HISTORY_MAX,
     NAME_CHARACTERS_MAX,
     OPCODE,
@@ -15,6 +17,8 @@ from quorate.cluster.engine.tables.limits import (
     Verb,
     command,
 )
+from quorate.cluster.engine.tables.totals import set_command, totals_of
+from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane
 
@@ -183,3 +187,33 @@ def test_a_snapshot_from_before_limits_existed_is_read_as_no_limits(ledger: Ledg
     ledger.do("set", "workers", 2)
     ledger.table.load([], 0)
     assert ledger.table.state.number == 0
+
+
+def test_a_rate_of_a_thousand_per_second_is_accepted_and_survives_a_snapshot(ledger: Ledger) -> None:
+    peer = limits_version(encode_news(NodeNews()))
+    assert peer == COMMAND_VERSION
+    ledger.table.apply(set_command("rate:later", 60_000, "ann", {"b:1": peer}), context(1))
+    copy = LimitsTable()
+    copy.load(list(ledger.table.freeze()), 1)
+    assert totals_of(copy.state) == {"rate:later": 60_000}
+
+
+def test_a_log_entry_that_an_earlier_release_refused_is_still_refused(ledger: Ledger) -> None:
+    with pytest.raises(CommandRefused, match=r"^handler:later \(a minute, all nodes\) is 60000: use 1 to 10000$"):
+        ledger.do("set", "handler:later (a minute, all nodes)", 60_000)
+
+
+def test_a_large_rate_is_not_proposed_until_every_node_knows_the_command() -> None:
+    old, silent = limits_version(b'{"name": "b"}'), limits_version(b"")
+    with pytest.raises(Refused, match="upgrade b:1 first"):
+        set_command("rate:later", 10_001, "ann", {"b:1": old})
+    with pytest.raises(Unavailable, match="the version of c:1 is not known"):
+        set_command("rate:later", 10_001, "ann", {"b:1": COMMAND_VERSION, "c:1": silent})
+    as_before = [OPCODE, "set", "handler:later (a minute, all nodes)", 10_000, "ann"]
+    assert set_command("rate:later", 10_000, "ann", {"b:1": old, "c:1": silent}) == as_before
+
+
+@pytest.mark.parametrize(("subject", "value"), [("rate:a", 0), ("rate:a", 60_000_001), ("total:a", 10_001)])
+def test_a_limit_out_of_range_is_refused_under_the_name_that_was_given(subject: str, value: int) -> None:
+    with pytest.raises(Refused, match=f"^{subject} is {value}: use 1 to"):
+        set_command(subject, value, "ann", {})

@@ -157,12 +157,12 @@ def test_what_was_fired_and_skipped_is_shown(node: Node, address: str) -> None:
         (["--every", "1s", "--cron", "@daily"], "give one of cron, every and at"),
         ([], "give one of cron, every and at"),
         (["--every", "0.5s"], "use 1 s to 366 days"),
-        (["--every", "soon"], "'soon' is no duration"),
+        (["--every", "soon"], "'soon', which is not a duration"),
         (["--every", "9s", "--jitter", "9s"], "its jitter must be shorter"),
         (["--every", "9s", "--priority", "top"], "priority 'top': use one of"),
         (["--at", "2026-12-24T18:00"], "has no time zone"),
-        (["--at", "noon"], "'noon' is no time"),
-        (["--every", "9s", "--zone", "Mars/Olympus"], "no time zone 'Mars/Olympus'"),
+        (["--at", "noon"], "'noon' is not an ISO 8601 time"),
+        (["--every", "9s", "--zone", "Mars/Olympus"], "unknown time zone 'Mars/Olympus'"),
         (["--every", "9s", "--args", json.dumps(["x" * 5000])], "the limit is 4000"),
     ],
 )
@@ -234,3 +234,39 @@ def test_a_firing_expires_so_long_after_it_was_due_whenever_it_is_stored(node: N
     due = Firing(NOW_MS, 3)
     assert task_of(state, due, NOW_MS + 60_000).expires_s == 540.0
     assert 0 < task_of(state, due, NOW_MS + 3_600_000).expires_s < 1  # stored, and cancelled by whoever meets it
+
+
+@pytest.mark.parametrize(
+    ("cron", "warning"),
+    [
+        ("*/90 * * * *", "'*/90' does not mean every 90 minutes"),
+        ("*/45 * * * *", "the last gap is shorter"),
+        ("0 */36 * * *", "it matches only once per day"),
+        ("0 0 * * */14", "it matches only once per week"),
+        ("*/15 */6 */2 */3 *", ""),
+        ("*/60 8-18/5 * * *", ""),
+    ],
+)
+def test_a_cron_step_that_is_not_an_interval_gets_a_warning(
+    address: str, cron: str, warning: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    ended = CliRunner().invoke(app, ["schedule", "add", "n", "report", "--cron", cron, "--api", address])
+    assert ended.exit_code == 0
+    assert warning in ended.stderr
+    assert bool(ended.stderr) == bool(warning) == ("cron_step_is_uneven" in caplog.text)
+
+
+@pytest.mark.parametrize(
+    ("zone", "stored", "fires"),
+    [
+        ("Europe/Berlin", "Europe/Berlin", "2027-01-31T09:00:00+01:00"),
+        ("europe/berlin", "Europe/Berlin", "2027-01-31T09:00:00+01:00"),
+        ("utc", "UTC", "2027-01-31T09:00:00+00:00"),
+    ],
+)
+def test_a_local_time_is_read_in_the_given_zone(address: str, zone: str, stored: str, fires: str) -> None:
+    words = ["schedule", "add", "n", "report", "--at", "2027-01-31T09:00", "--zone", zone, "--api", address]
+    assert CliRunner().invoke(app, words).exit_code == 0
+    with Client(address) as client:
+        [view] = client.schedules.list()
+    assert (view.zone, list(view.coming)) == (stored, [fires])

@@ -158,7 +158,7 @@ def test_the_agenda_names_what_is_due_and_forgets_what_is_gone() -> None:
 def test_a_schedule_that_this_node_cannot_read_holds_up_no_other() -> None:
     agenda = Agenda()
     agenda.follow({"a": state(name="a", zone="Mars/Olympus"), "b": state(name="b")})
-    assert "no time zone 'Mars/Olympus'" in agenda.unreadable["a"]
+    assert "unknown time zone 'Mars/Olympus'" in agenda.unreadable["a"]
     assert [entry.state.schedule.name for entry in agenda.due(SECOND, 10)] == ["b"]
     agenda.follow({"a": state(name="a"), "b": state(name="b")})
     assert agenda.unreadable == {}

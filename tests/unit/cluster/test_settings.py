@@ -50,7 +50,7 @@ def test_a_switch_of_the_file_reaches_the_node(tmp_path: Path, value: str, said:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("listen = ", "no TOML"),
+        ("listen = ", "not valid TOML"),
         ("lissten = 1", "lissten"),
         ("workers = true", "workers"),
         ("[kafka]\na = 1.5", "kafka"),

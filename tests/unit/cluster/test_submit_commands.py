@@ -19,7 +19,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted, TaskState, TaskStatus
-from quorate.executor import Guarantee
+from quorate.executor import Guarantee, decode_arguments
 
 pytestmark = pytest.mark.unit
 
@@ -135,13 +135,13 @@ def test_the_keys_that_lines_were_bound_to_stand_beside_the_file(
     path = tmp_path / "tasks.jsonl"
     path.write_text('{"handler": "pay", "unique": "order:1"}\n' * 2)
     _, said, _ = quorate(address, "submit", "--file", str(path))
-    assert "1 submitted, 0 were already" in said
-    assert "1 lines have a unique value that had a task before, the first is line 2" in said
+    assert "1 submitted, 0 submitted earlier" in said
+    assert "1 duplicate skipped because the unique value was taken; the first is line 2" in said
     journal = [json.loads(line) for line in (tmp_path / "tasks.jsonl.quorate").read_text().splitlines()]
     assert journal[-1] == {"acknowledged": 0, "bound": [[2, node.stored[0].key]]}
     # and when it is submitted again, nothing is
     _, again, _ = quorate(address, "submit", "--file", str(path))
-    assert "0 submitted, 2 were already" in again
+    assert "0 submitted, 2 submitted earlier" in again
 
 
 def test_a_time_reaches_the_node_from_every_client(node: MemoryNode, address: str, tmp_path: Path) -> None:
@@ -189,11 +189,11 @@ def test_refused_lines_are_counted_and_the_first_is_named(address: str, tmp_path
     path.write_text('{"handler": "pay"}\n' + '{"handler": "picky", "guarantee": "at-most-once"}\n' * 1200)
     code, _, said = quorate(address, "submit", "--file", str(path))
     assert code == 2
-    assert "1200 tasks were refused, first line 2: handler 'picky' is what it is" in said
+    assert "1200 tasks refused, the first at line 2: handler 'picky' is what it is" in said
     # Also when it is run again: they were not submitted by then
     code, told, said = quorate(address, "submit", "--file", str(path))
-    assert (code, told.split(";")[0]) == (2, "0 submitted, 1 were already")
-    assert "1200 tasks were refused, first line 2: handler 'picky' is what it is" in said
+    assert (code, told.split(";")[0]) == (2, "0 submitted, 1 submitted earlier")
+    assert "1200 tasks refused, the first at line 2: handler 'picky' is what it is" in said
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_refused_lines_are_counted_and_the_first_is_named(address: str, tmp_path
         ),
         (
             TaskStatus(key=7, state=TaskState.WAITING, node="n1", attempt=1, session=5),
-            "7 waiting: attempt 1 of session 5 on n1 is over, nobody has taken it over yet",
+            "7 waiting: attempt 1 of session 5 on n1 has ended; no node has taken the task over yet",
         ),
         (TaskStatus(key=7, state=TaskState.WAITING), "7 waiting"),
         (TaskStatus(key=7, state=TaskState.DONE), "7 done"),
@@ -223,3 +223,62 @@ def test_a_status_says_what_the_ledger_knows_of_the_claim(
     assert quorate(address, "status", "7")[1] == said + "\n"
     told = json.loads(quorate(address, "status", "7", "--json")[1])
     assert (told["state"], told["attempt"], told["session"]) == (status.state.value, status.attempt, status.session)
+
+
+def test_a_duplicate_is_reported_on_stderr_and_stdout_is_still_the_bare_key(address: str) -> None:
+    code, key, said = quorate(address, "submit", "pay", "--unique", "order:1")
+    assert (code, said) == (0, "")
+    code, again, said = quorate(address, "submit", "pay", "--unique", "order:1")
+    assert (code, again) == (0, key)
+    assert said.startswith(f"duplicate: task {int(key)} already has the unique value 'order:1'")
+
+
+def test_options_and_task_files_take_durations(node: MemoryNode, address: str, tmp_path: Path) -> None:
+    words = ("--delay", "5m", "--expires", "10m", "--unique", "v", "--unique-for", "1h")
+    assert quorate(address, "submit", "pay", *words)[0] == 0
+    (tmp_path / "t.jsonl").write_text('{"delay_s": "5m", "expires_s": "10m", "unique": "w", "unique_for_s": "1h"}')
+    assert quorate(address, "submit", "pay", "--file", str(tmp_path / "t.jsonl"))[0] == 0
+    assert [(task.delay_s, task.expires_s, task.unique_for_s) for task in node.stored] == [(300, 600, 3600)] * 2
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("layout", ["{0}\r\n\r\n{0}\r\n", "[\n  {0},\n  {0}\n]\n", "{0}\r{0}"])
+def test_a_task_file_is_read_however_it_was_saved(
+    node: MemoryNode, address: str, tmp_path: Path, encoding: str, layout: str
+) -> None:
+    (tmp_path / "tasks").write_bytes(layout.format('{"handler": "pay", "args": ["Zoë"]}').encode(encoding))
+    assert quorate(address, "submit", "--file", str(tmp_path / "tasks"))[0] == 0
+    assert [decode_arguments(task.arguments) for task in node.stored] == [(["Zoë"], {})] * 2
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        (b"handler,args\npay,1\n", "looks like CSV, which is not supported: use JSON Lines"),
+        (b'"handler";"args"\n', "looks like CSV"),
+        (b'{"handler": "pay"}\n{"handler": "Zo\xeb"}\n', "is not UTF-8 text (line 2)"),
+        (b'[{"handler": "pay"}, 7]', "item 2: expected an object"),
+        pytest.param(b"[" * 10_000, "line 1 is nested deeper than 100", id="nesting"),
+    ],
+)
+def test_a_task_file_in_another_format_is_refused_by_name(
+    node: MemoryNode, address: str, tmp_path: Path, content: bytes, said: str
+) -> None:
+    (tmp_path / "tasks").write_bytes(content)
+    code, _, why = quorate(address, "submit", "--file", str(tmp_path / "tasks"))
+    assert (code, node.stored) == (2, [])
+    assert said in why
+
+
+@pytest.mark.parametrize("depth", [101, 400, 800, 10_000])
+def test_deeply_nested_arguments_are_refused(address: str, depth: int) -> None:
+    code, _, why = quorate(address, "submit", "pay", "--args", "[" * depth + "]" * depth)
+    assert code == 2
+    assert "nested deeper than 100" in why
+
+
+@pytest.mark.parametrize("option", [("--unique-for", "1h"), ("--when-due", "requeue")])
+def test_no_task_option_is_ignored_beside_a_file(address: str, option: tuple[str, str]) -> None:
+    code, _, why = quorate(address, "submit", "--file", "tasks.jsonl", *option)
+    assert code == 2
+    assert f"{option[0]} and --file" in why

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
@@ -36,7 +37,7 @@ def test_a_moment_without_a_zone_is_refused_and_told_why() -> None:
         wall_ms(datetime(2027, 1, 31, 9))  # that is the point
     with pytest.raises(Refused, match="has no time zone: write 2027-01-31T09:00\\+01:00"):
         read_moment("2027-01-31T09:00")
-    with pytest.raises(Refused, match="'soon' is no time"):
+    with pytest.raises(Refused, match="'soon' is not an ISO 8601 time"):
         read_moment("soon")
     with pytest.raises(Refused, match="before 1970"):
         wall_ms(datetime(1969, 1, 1, tzinfo=UTC))
@@ -98,3 +99,20 @@ def test_a_clock_that_was_set_is_told_once_and_one_that_is_corrected_never() -> 
     assert clock.jumped_s(1060.5, 5.5) == pytest.approx(60.0, abs=0.01)
     assert clock.jumped_s(1060.75, 5.75) == 0.0
     assert clock.jumped_s(1001.0, 6.0) == pytest.approx(-60.0, abs=0.01)
+
+
+@pytest.mark.parametrize(
+    ("text", "zone"),
+    [
+        ("2027-01-31", ""),
+        ("2027-01-31 09:00:30", ""),
+        ("2027-01-31+01:00", "Europe/Berlin"),
+        ("2027-03-28T02:30", "Europe/Berlin"),  # skipped by daylight saving time
+        ("2027-10-31T02:30", "Europe/Berlin"),  # repeated
+    ],
+)
+def test_both_spellings_that_a_refusal_suggests_are_accepted(text: str, zone: str) -> None:
+    with pytest.raises(Refused) as refused:
+        read_moment(text, zone)
+    suggested = re.findall(r"2027[^ ,]+", str(refused.value).partition("write")[2])
+    assert [read_moment(one).utcoffset() is not None for one in suggested] == [True, True]

@@ -1,0 +1,60 @@
+"""Parses the JSON that users give to commands: the arguments of a task, and the records of a task file (pure)."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from quorate.cluster.values.errors import Refused
+from quorate.executor.payload import DEPTH_MAX
+
+TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"
+FORMAT = 'use JSON Lines, one object per line, such as {"handler": "send_mail", "args": ["ann@example.com"]}'
+_GAP = re.compile(r"[\s\ufeff]*")  # files that were concatenated have a byte order mark in the middle
+_DELIMITED = re.compile(r"[^\n{\[][^\n]*[,;\t|]|(?i:handler|args)\s*\n")
+
+
+def parse_arguments(text: str) -> list[object] | dict[str, object]:
+    """Return the value of `--args`. Raises `Refused`."""
+    try:
+        value = json.loads(text)
+    except RecursionError:
+        raise Refused(f"--args is {TOO_DEEP}") from None
+    except ValueError as error:
+        raise Refused(f"--args is not valid JSON: {error}") from None
+    if not isinstance(value, list | dict):
+        raise Refused(f"--args is {text[:40]!r}: give a JSON list or an object")
+    return value
+
+
+def read_records(text: str, file: str) -> tuple[str, list[tuple[int, Any]]]:
+    """Return what the records are numbered by ("line" or "item"), and each record with its number. Raises `Refused`.
+
+    The text is either a series of JSON values, usually one per line, or a single JSON array.
+    """
+    text = re.sub(r"\r\n?", "\n", text)
+    if _DELIMITED.match(text.lstrip()):
+        raise Refused(f"{file} looks like CSV, which is not supported: {FORMAT}")
+    records = list(_values(text, file))
+    if len(records) == 1 and isinstance(records[0][1], list):
+        return "item", list(enumerate(records[0][1], start=1))
+    return "line", records
+
+
+def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
+    decoder, line, start, end = json.JSONDecoder(), 1, 0, 0
+    while True:
+        gap = _GAP.match(text, end)
+        assert gap is not None
+        if gap.end() == len(text):
+            return
+        line, start = line + text.count("\n", start, gap.end()), gap.end()
+        try:
+            value, end = decoder.raw_decode(text, start)
+        except RecursionError:
+            raise Refused(f"{file} line {line} is {TOO_DEEP}") from None
+        except ValueError as error:
+            raise Refused(f"{file} line {line} is not valid JSON ({error}): {FORMAT}") from None
+        yield line, value

@@ -1,0 +1,76 @@
+"""Finds what would keep a node from starting, without joining the cluster or touching its data (shell).
+
+It runs the steps of `Node.start` that depend on the operator's files. Handler modules are therefore imported in worker
+processes and their start hooks run, but no task does.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from quorate.cluster.node.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.node import HANDLERS_S
+from quorate.cluster.node.views import BROKEN
+from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.values.settings import NodeSettings
+from quorate.executor import Executor, ExecutorError, Guarantee
+from quorate.executor.remote_workers.access import is_loopback
+
+START_ERRORS = (SettingsError, ExecutorError)
+
+
+def start_problems(settings: NodeSettings, *more_steps: Callable[[NodeSettings], object]) -> list[str]:
+    """Return a message for each problem. `settings` are checked already; `more_steps` belong to higher layers."""
+    problems = [problem for step in (_check_peers, *more_steps) for problem in _failure_of(partial(step, settings))]
+    return [*problems, *_handler_problems(settings)]
+
+
+def _failure_of(step: Callable[[], object]) -> list[str]:
+    try:
+        step()
+    except START_ERRORS as error:
+        return [str(error)]
+    return []
+
+
+def _check_peers(settings: NodeSettings) -> None:
+    if settings.tls_dir is None and not settings.insecure:
+        for address in (settings.listen, *settings.peers, settings.bound(settings.listen)):
+            if not is_loopback(address):
+                raise SettingsError(
+                    f"{address} is not a loopback address: give --tls-dir (see `quorate certs`), or --insecure"
+                )
+
+
+def _handler_problems(settings: NodeSettings) -> Iterator[str]:
+    try:
+        executor = Executor(
+            settings.handlers, sources=sources_of(settings), workers=1, guarantee=Guarantee(settings.guarantee)
+        )
+    except START_ERRORS as error:
+        yield str(error)
+        return
+    with tempfile.TemporaryDirectory(prefix="quorate-check-") as scratch:
+        handlers = NodeHandlers(_beside_running_node(settings, Path(scratch)), executor, failed=lambda error: None)
+        try:
+            handlers.load_plugins()
+            executor.start(HANDLERS_S)
+            for source in handlers.view().sources:
+                if source.state in BROKEN:
+                    yield f"handler source {source.name} cannot be loaded: {source.why}"
+            yield from _failure_of(handlers.require_promises)
+            yield from _failure_of(handlers.let_workers_in)
+        except START_ERRORS as error:
+            yield str(error)
+        finally:
+            executor.stop(0.0)
+
+
+def _beside_running_node(settings: NodeSettings, scratch: Path) -> NodeSettings:
+    """Return settings that use neither the plugin store nor the worker port of a node that may be running."""
+    host = settings.workers_listen and settings.bound(settings.workers_listen).rpartition(":")[0]
+    return replace(settings, data_dir=scratch, bind="", workers_listen=f"{host}:0" if host else None)

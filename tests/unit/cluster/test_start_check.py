@@ -1,0 +1,47 @@
+"""`quorate node --check` reports what would make the real start fail."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.start_check import start_problems
+from quorate.cluster.values.settings import NodeSettings
+
+pytestmark = pytest.mark.unit
+
+
+def problems(tmp_path: Path, **given: Any) -> list[str]:
+    listen, kafka = free_addresses(2)
+    given = {"handlers": ("quorate.cluster.local.demo_handlers",)} | given
+    return start_problems(NodeSettings(listen=listen, kafka=kafka, data_dir=tmp_path / "data", **given).checked())
+
+
+def test_the_command_reports_each_problem(tmp_path: Path) -> None:
+    listen, kafka = free_addresses(2)
+    words = f"node --check --json --listen {listen} --kafka {kafka} --data-dir d --handlers shopp --api-tokens tokens"
+    command = [sys.executable, "-m", "quorate.cluster.cli.main", *words.split()]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=100, check=False)
+    tokens, handlers, *_ = (one["sentence"] for one in json.loads(ended.stdout)["findings"] if one["is_wrong"])
+    assert ended.returncode == 1
+    assert "tokens cannot be read" in tokens
+    assert "shopp" in handlers
+
+
+def test_good_settings_have_no_problem_and_the_data_directory_is_left_alone(tmp_path: Path) -> None:
+    (tmp_path / "plugins").mkdir()
+    assert problems(tmp_path, plugins=tmp_path / "plugins", workers_listen="127.0.0.1:1") == []
+    assert not (tmp_path / "data").exists()
+
+
+def test_a_missing_plugin_directory_or_worker_token_is_reported(tmp_path: Path) -> None:
+    [plugins] = problems(tmp_path, plugins=tmp_path / "no-plugins")
+    assert "no-plugins" in plugins
+    [token] = problems(tmp_path, workers_listen="127.0.0.1:1", workers_token_file=tmp_path / "no-token")
+    assert "no-token cannot be read" in token

@@ -1,0 +1,44 @@
+"""Settings, token and property files are read however an editor or a shell saved them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorate.cluster.server.guard import Guard
+from quorate.cluster.values.kafka_properties import kafka_access
+from quorate.cluster.values.settings import NodeSettings, read_settings
+from quorate.executor.rpc import read_token
+
+pytestmark = pytest.mark.unit
+
+TOKEN = "0123456789abcdef"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_each_kind_of_file_is_read(tmp_path: Path, encoding: str) -> None:
+    def saved(name: str, line: str) -> Path:
+        (tmp_path / name).write_bytes(f"{line}\r\n".encode(encoding))
+        return tmp_path / name
+
+    assert read_settings(saved("q.toml", 'name = "Zürich"'), {"name"}) == {"name": "Zürich"}
+    assert read_token(saved("token", TOKEN)) == TOKEN
+    tokens = saved("tokens", f"read zoë {TOKEN}")
+    [caller] = Guard.of(NodeSettings(listen="", api="127.0.0.1:1", data_dir=tmp_path, api_tokens=tokens)).callers
+    assert (caller.name, caller.token) == ("zoë", TOKEN)
+    password = {"sasl.password.file": str(saved("password", "sésame"))}
+    access = kafka_access("127.0.0.1:2", saved("kafka.properties", "sasl.username=zoë"), password)
+    assert dict(access.properties) == {"sasl.username": "zoë", "sasl.password": "sésame"}
+
+
+def test_the_locale_does_not_matter(tmp_path: Path) -> None:
+    (tmp_path / "q.toml").write_bytes('name = "Zürich"'.encode())
+    program = "import pathlib, sys; from quorate.cluster.values.settings import read_settings as read\n"
+    program += "print(ascii(read(pathlib.Path(sys.argv[1]), {'name'})))"
+    ascii_only = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    printed = subprocess.check_output([sys.executable, "-c", program, tmp_path / "q.toml"], env=ascii_only, timeout=60)
+    assert printed.decode().strip() == ascii({"name": "Zürich"})
