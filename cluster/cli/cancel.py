@@ -12,7 +12,7 @@ import typer
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE, JsonOption, SomeKeysArgument, TimeoutOption
 from quorate.cluster.cli.task_file import submitted_keys
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import Cancellation, CancelState
@@ -24,14 +24,22 @@ TOLD_MAX = 20  # more are counted
 def cancel(
     client: Client,
     keys: SomeKeysArgument = None,
-    kill: Annotated[bool, typer.Option("--kill", help="End by force what does not heed within a second.")] = False,
-    file: Annotated[Path | None, typer.Option(help="All tasks that `quorate submit --file` brought.")] = None,
+    kill: Annotated[
+        bool, typer.Option("--kill", help="Kill the worker if a running task has not stopped after one second.")
+    ] = False,
+    file: Annotated[
+        Path | None,
+        typer.Option(help="Cancel all tasks that were submitted from this file with `quorate submit --file`."),
+    ] = None,
     timeout_s: TimeoutOption = 30.0,
     json_output: JsonOption = False,
 ) -> None:
-    """Cancel tasks: none begins any more, what runs is interrupted. Exit 1 when one is not cancelled, 3 when nobody can say it yet."""
+    """Cancel tasks, interrupting those that are running.
+
+    Exits with status 1 if a task was not cancelled, or 3 if the outcome is not known yet.
+    """
     if (file is None) == (not keys):
-        raise SettingsError("cancel what? Give KEY.. or --file tasks.jsonl")
+        raise SettingsError("nothing to cancel: give either task keys or --file tasks.jsonl")
     wanted = submitted_keys(file) if file is not None else keys or []
     answers = client.cancel(wanted, kill=kill, timeout_s=timeout_s)
     if json_output:
@@ -57,13 +65,11 @@ def sentence(one: Cancellation) -> str:
     """For people."""
     match one.state:
         case CancelState.CANCELLED if one.node:
-            more = f": it had begun on {one.node} and was interrupted, part of its effect may be there"
+            more = f": it was interrupted on {one.node} and may have had part of its effect"
         case CancelState.CANCELLED if one.attempt:
-            more = f": it had been tried, {one.attempt} times at most"
+            more = f": it had been attempted up to {counted(one.attempt, 'time')}"
         case CancelState.RUNNING:
-            more = (
-                f" on {one.node}: told to stop; `quorate wait {one.key}` tells when it is over, --kill ends it by force"
-            )
+            more = f" on {one.node}: asked to stop; wait for it with `quorate wait {one.key}`, or force it with --kill"
         case _:
             more = f": {one.why}" if one.why else ""
     return f"{one.key} {one.state.value}{more}"

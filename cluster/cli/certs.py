@@ -10,49 +10,56 @@ import typer
 from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, ending
 from quorate.cluster.cli.terminal import echo, print_json
 
-FolderOption = Annotated[Path, typer.Option("--dir", help="Where the authority is and certificates are written.")]
-OverwriteOption = Annotated[bool, typer.Option("--overwrite", help="Replace what is there.")]
+FolderOption = Annotated[
+    Path, typer.Option("--dir", help="Directory that holds the certificate authority and receives new certificates.")
+]
+OverwriteOption = Annotated[bool, typer.Option("--overwrite", help="Replace existing files.")]
 
-certs = typer.Typer(no_args_is_help=True, help="Make certificates for TLS between nodes, and with remote workers.")
+certs = typer.Typer(no_args_is_help=True, help="Create TLS certificates for nodes and remote workers.")
 
 
 @certs.command()
 def ca(directory: FolderOption, overwrite: OverwriteOption = False, json_output: JsonOption = False) -> None:
-    """Make the cluster's authority: ca.crt for every node, ca.key for nobody but you."""
+    """Create the cluster's certificate authority (CA).
+
+    Every node needs ca.crt. Keep ca.key private, and do not copy it to the nodes.
+    """
     from quorate.consensus import CertificateError, make_authority  # here: the other commands start faster without it
 
     try:
         made = make_authority(directory, overwrite=overwrite)
     except CertificateError as error:
         raise ending(str(error), EXIT_REFUSED) from None
-    _say(made, json_output, f"keep {made.key} off the nodes; next: quorate certs node HOST:PORT --dir {directory}")
+    _say(
+        made, json_output, f"do not copy {made.key} to the nodes; next: quorate certs node HOST:PORT --dir {directory}"
+    )
 
 
 @certs.command()
 def node(
-    address: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen.")],
+    address: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")],
     directory: FolderOption,
     overwrite: OverwriteOption = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Make the certificate of one node, signed by the authority in --dir."""
+    """Create a node's certificate, signed by the CA in --dir."""
     from quorate.consensus import CertificateError, make_node_certificate
 
     try:
         made = make_node_certificate(directory, address, overwrite=overwrite)
     except CertificateError as error:
         raise ending(str(error), EXIT_REFUSED) from None
-    _say(made, json_output, f"copy both and {directory / 'ca.crt'} to the node, into its --tls-dir")
+    _say(made, json_output, f"copy both files and {directory / 'ca.crt'} into the node's --tls-dir")
 
 
 @certs.command()
 def worker(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Any name, to tell it from others.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="A name that identifies the worker.")],
     directory: FolderOption,
     overwrite: OverwriteOption = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Make the certificate of a remote worker, signed by the authority in --dir."""
+    """Create a remote worker's certificate, signed by the CA in --dir."""
     from quorate.consensus import CertificateError, make_worker_certificate
 
     try:
@@ -62,7 +69,7 @@ def worker(
     _say(
         made,
         json_output,
-        f"next: quorate worker .. --ca {directory / 'ca.crt'} --certificate {made.certificate} --key {made.key}",
+        f"next: quorate worker ... --ca {directory / 'ca.crt'} --certificate {made.certificate} --key {made.key}",
     )
 
 
@@ -77,6 +84,6 @@ def _say(made: Any, json_output: bool, next_step: str) -> None:
             }
         )
         return
-    echo(f"{'replaced' if made.replaced else 'made'} {made.certificate}, valid until {made.expires:%Y-%m-%d}")
-    echo(f"{'replaced' if made.replaced else 'made'} {made.key}, its private key")
+    echo(f"{'replaced' if made.replaced else 'created'} {made.certificate}, valid until {made.expires:%Y-%m-%d}")
+    echo(f"{'replaced' if made.replaced else 'created'} {made.key}, its private key")
     echo(next_step)

@@ -36,53 +36,76 @@ class Acks(StrEnum):
 
 
 def chaos(
-    minutes: Annotated[float, typer.Option(min=0.1, max=1440, help="How long faults go on.")] = 2.0,
-    seed: Annotated[int | None, typer.Option(min=0, help="The same seed, the same faults. Default: by chance.")] = None,
-    nodes: Annotated[int, typer.Option(min=1, max=9, help="How many nodes.")] = 3,
-    brokers: Annotated[int, typer.Option(min=1, max=5, help="How many Kafka brokers: 1, or 3 and more.")] = 1,
+    minutes: Annotated[float, typer.Option(min=0.1, max=1440, help="How long to inject faults, in minutes.")] = 2.0,
+    seed: Annotated[
+        int | None, typer.Option(min=0, help="Random seed. The same seed gives the same faults. Default: random.")
+    ] = None,
+    nodes: Annotated[int, typer.Option(min=1, max=9, help="Number of nodes.")] = 3,
+    brokers: Annotated[int, typer.Option(min=1, max=5, help="Number of Kafka brokers: 1, or at least 3.")] = 1,
     faults: Annotated[
-        str, typer.Option(metavar="WORDS", help="Only faults with one of these words in their names: pause,disk.")
+        str,
+        typer.Option(
+            metavar="WORDS",
+            help="Inject only faults whose names contain one of these comma-separated words, such as pause,disk.",
+        ),
     ] = "",
     acks: Annotated[
-        Acks | None, typer.Option(help="When a submit counts as stored, as for `quorate node`. Default: 1.")
+        Acks | None, typer.Option(help="Kafka acknowledgments required for a submit, as in `quorate node`. Default: 1.")
     ] = None,
     config: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="The TOML file of your nodes: these behave as it says.")
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Your nodes' TOML config file. Its behavior settings are used; its addresses, directories and "
+            "secrets are not.",
+        ),
     ] = None,
     handlers: Annotated[
         str,
         typer.Option(
-            metavar="MODULE", help="A module of yours: its handler is submitted too, with a number as its argument."
+            metavar="MODULE",
+            help="A module with a handler of your own to include in the workload. Each task gets a number as its argument.",
         ),
     ] = "",
-    task: Annotated[str, typer.Option(metavar="NAME", help="Which handler of that module, if it has several.")] = "",
+    task: Annotated[
+        str, typer.Option(metavar="NAME", help="Name of the handler to use, if the module declares several.")
+    ] = "",
     witness: Annotated[
         str,
         typer.Option(
-            metavar="PLACE",
-            help="Where your handler's effects are seen: a file or URL with the number of a submit a line, or DATABASE#TABLE.COLUMN.",
+            metavar="LOCATION",
+            help="Where to observe your handler's effects: a file or URL that lists one task number per line, or "
+            "DATABASE#TABLE.COLUMN.",
         ),
     ] = "",
     database: Annotated[
         str,
         typer.Option(
             metavar="URL",
-            help="postgresql://..: a server of yours that keeps the accounts for the run. Default: a file.",
+            help="PostgreSQL URL (postgresql://...) for the workload's account tables. Default: an SQLite file.",
         ),
     ] = "",
     keep: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="Leave the whole story here. Default: only of a broken run.")
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="Keep the logs and the report in this directory. Default: keep them only if an invariant is violated.",
+        ),
     ] = None,
     log: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Add what came out to this file, as a line of JSON.")
+        Path | None, typer.Option(metavar="FILE", help="Append the result to this file as one line of JSON.")
     ] = None,
     summary: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Print what the runs in such a file come to, and run nothing.")
+        Path | None, typer.Option(metavar="FILE", help="Summarize the runs recorded in a --log file, and exit.")
     ] = None,
-    plan: Annotated[bool, typer.Option("--plan", help="Print the faults and run nothing.")] = False,
-    json: Annotated[bool, typer.Option("--json", help="Print the verdict as JSON.")] = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Print the planned faults, and exit.")] = False,
+    json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
 ) -> None:
-    """Kill, pause and cut off the parts of a cluster of its own while it works, and judge what it promised."""
+    """Test the delivery guarantees by injecting faults into a temporary cluster.
+
+    Kills, pauses and disconnects nodes and brokers under load, then checks the invariants. Exits with status 1 if
+    an invariant was violated, or 2 if the test could not run.
+    """
     # Here: what nodes need is not there on the systems of all who submit
     from quorate.cluster.chaos.folder import write_story
     from quorate.cluster.chaos.run import Order, run_chaos
@@ -116,7 +139,7 @@ def chaos(
         order = _completed(order, acks)
         folder = _folder(keep)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # of a cancelled CI job: the cluster must end too
-    echo(f"seed {order.seed}; everything is in {folder}", err=True)
+    echo(f"seed {order.seed}; working directory {folder}", err=True)
     try:
         verdict = Verdict(order=order, history=run_chaos(order, folder, lambda line: echo(line, err=True)))
         page = write_story(folder, verdict)
@@ -125,14 +148,14 @@ def chaos(
     except (KeyboardInterrupt, Refused) as error:  # nothing in the folder would say more
         if keep is None:
             shutil.rmtree(folder, ignore_errors=True)
-        raise ending(str(error) or "stopped by you", EXIT_NOT_RUN) from None
+        raise ending(str(error) or "interrupted", EXIT_NOT_RUN) from None
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
-        raise ending(f"it could not be run: {error}", EXIT_NOT_RUN) from None
+        raise ending(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
     echo(json_text.dumps(verdict.as_json()) if json else verdict.as_text())
     if verdict.is_kept:  # else topics and ledgers are evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
     if keep or not verdict.is_kept:
-        echo(f"what happened: {page}", err=True)
+        echo(f"report: {page}", err=True)
     raise typer.Exit(0 if verdict.is_kept else EXIT_BROKEN)
 
 
@@ -141,14 +164,14 @@ def _completed(order: Order, acks: Acks | None) -> Order:
     from quorate.cluster.chaos.own_parts import own_handler, own_settings
 
     if order.brokers == 2:
-        raise SettingsError("--brokers 2 would keep no record when one dies: give 1, or 3 and more")
+        raise SettingsError("--brokers 2 cannot tolerate the loss of a broker: give 1, or at least 3")
     if order.task and not order.module:
-        raise SettingsError("--handlers and --task go together: the module, and the name of a handler in it")
+        raise SettingsError("--task needs --handlers: give the module that declares the handler")
     if order.witness and not order.module:
-        raise SettingsError("--witness tells of the effects of your own handler: name its module by --handlers")
+        raise SettingsError("--witness needs --handlers: give the module with the handler whose effects it shows")
     settings, left_out = own_settings(order.config) if order.config else (order.settings, [])
     if left_out:
-        echo(f"not taken from {order.config}, as the run has a cluster of its own: {', '.join(left_out)}", err=True)
+        echo(f"ignored in {order.config}, because the test uses its own cluster: {', '.join(left_out)}", err=True)
     order = replace(order, settings=replace(settings, acks=acks.value) if acks else settings)
     if not order.module:
         return order
@@ -168,7 +191,7 @@ def _folder(keep: Path | None) -> Path:
     except OSError as error:
         raise SettingsError(f"--keep {keep} cannot be used: {error.strerror}") from None
     if not is_new:
-        raise SettingsError(f"--keep {keep} is not empty: name a new folder")
+        raise SettingsError(f"--keep {keep} is not empty: give a new directory")
     return folder
 
 

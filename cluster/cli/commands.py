@@ -11,38 +11,62 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
-# In the order of `quorate --help`. A module has the name of its command, unless it has several.
-_MODULES = {
-    **dict.fromkeys(("node", "worker", "up", "down", "submit", "status", "tasks", "explain", "wait", "cancel"), ""),
-    **dict.fromkeys(("result", "output", "nodes", "doctor", "top", "lanes", "labels", "topics"), ""),
-    **dict.fromkeys(("pause", "resume", "purge"), "limit"),
-    **dict.fromkeys(("demo", "chaos", "dead", "doubt", "handlers", "ledger", "limit", "member", "outbox"), ""),
-    **dict.fromkeys(("schedule", "unique", "certs"), ""),
+# The panels and the order of `quorate --help`
+_PANELS = {
+    "Try it locally": ("demo", "up", "down"),
+    "Submit and follow tasks": (
+        "submit",
+        "status",
+        "wait",
+        "result",
+        "output",
+        "cancel",
+        "schedule",
+        "unique",
+        "outbox",
+    ),
+    "Investigate failures": ("tasks", "explain", "dead", "doubt"),
+    "Monitor the cluster": ("top", "nodes", "lanes", "labels", "doctor"),
+    "Control the workload": ("limit", "pause", "resume", "purge", "handlers"),
+    "Deploy and maintain": ("node", "worker", "member", "topics", "certs", "ledger", "chaos"),
 }
+_PANEL_OF = {name: panel for panel, names in _PANELS.items() for name in names}
+_MODULES = dict.fromkeys(("pause", "resume", "purge"), "limit")  # any other command is in the module of its name
 
 
 class Commands(Mapping[str, Any]):
     """Name -> command, in the place of the dictionary that a group has."""
 
     def __getitem__(self, name: str) -> Any:
-        return _load(name, _MODULES[name] or name)
+        return _load(name, _PANEL_OF[name])
 
     def __iter__(self) -> Iterator[str]:
-        return iter(_MODULES)
+        return iter(_PANEL_OF)
 
     def __len__(self) -> int:
-        return len(_MODULES)
+        return len(_PANEL_OF)
 
 
 @cache
-def _load(name: str, module: str) -> Any:
-    found = getattr(import_module(f"quorate.cluster.cli.{module}"), name)
+def _load(name: str, panel: str) -> Any:
+    found = getattr(import_module(f"quorate.cluster.cli.{_MODULES.get(name, name)}"), name)
     if isinstance(found, typer.Typer):
         found.info.name = name
-        return get_group(found)
-    alone = typer.Typer(add_completion=False)
-    alone.command(name)(found)
-    return get_command(alone)
+        command: Any = get_group(found)
+    else:
+        alone = typer.Typer(add_completion=False)
+        alone.command(name)(found)
+        command = get_command(alone)
+    command.rich_help_panel = panel
+    _unwrap_help(command)
+    return command
+
+
+def _unwrap_help(command: Any) -> None:
+    """Join the lines of each paragraph, so that the help is wrapped to the terminal and not to the source file."""
+    command.help = "\n\n".join(" ".join(paragraph.split()) for paragraph in (command.help or "").split("\n\n"))
+    for child in getattr(command, "commands", {}).values():
+        _unwrap_help(child)
 
 
 class CommandGroup(TyperGroup):

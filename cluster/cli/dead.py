@@ -21,7 +21,7 @@ from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.known_handlers import HandlerOption
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, ending, moment
 from quorate.cluster.cli.past_times import past_ms
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
@@ -30,23 +30,31 @@ from quorate.executor import PayloadError, decode_arguments
 
 NAMES_MAX = 1000  # on one command line
 ERRORS_SHOWN = 5
+NAMES_HELP = "Task keys, or the PARTITION:OFFSET of a record that is not a valid task."
 
-NamesArgument = Annotated[
-    list[str] | None,
-    typer.Argument(
-        metavar="[KEY..]", help="Keys, or PARTITION:OFFSET of a record that is no task.", show_default=False
+NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="[KEY...]", help=NAMES_HELP, show_default=False)]
+SinceOption = Annotated[
+    str,
+    typer.Option(
+        "--since",
+        metavar="AGO|TIME",
+        help="Only tasks that failed since this time: 90s, 15m, 2h or 3d ago, or 2026-01-31T12:00 (local time).",
     ),
 ]
-SinceOption = Annotated[
-    str, typer.Option("--since", metavar="AGO|TIME", help="Died since: 90s, 15m, 2h, 3d, or 2026-01-31T12:00.")
-]
-ErrorOption = Annotated[str, typer.Option("--error", metavar="TEXT", help="A part of the error's text.")]
+ErrorOption = Annotated[str, typer.Option("--error", metavar="TEXT", help="Only tasks whose error contains this text.")]
 OutcomeOption = Annotated[
-    str, typer.Option("--outcome", metavar="dead|abandoned", help="Abandoned: at-most-once, may have run.")
+    str,
+    typer.Option(
+        "--outcome",
+        metavar="dead|abandoned",
+        help="Only tasks with this outcome. An abandoned task is an at-most-once task that may or may not have run.",
+    ),
 ]
-AllOption = Annotated[bool, typer.Option("--all", help="All of them, where no KEY and no filter is given.")]
+AllOption = Annotated[
+    bool, typer.Option("--all", help="Select all dead tasks. Required when no key or filter is given.")
+]
 
-dead = typer.Typer(no_args_is_help=True, help="Show, retry and discard tasks that failed for good.")
+dead = typer.Typer(no_args_is_help=True, help="Inspect, retry and discard tasks in the dead-letter queue.")
 
 
 @dead.command("list")
@@ -58,21 +66,21 @@ def list_dead(
     since: SinceOption = "",
     error: ErrorOption = "",
     outcome: OutcomeOption = "",
-    limit: Annotated[int, typer.Option(min=1, max=100_000, help="The newest so many.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of tasks, newest first.")] = 50,
     json_output: JsonOption = False,
 ) -> None:
-    """Show dead and abandoned tasks that are open, the newest first."""
+    """List the dead and abandoned tasks that have not been retried or discarded, newest first."""
     shown, count = _newest(client, _filter(names, handler, since, error, outcome), limit)
     if json_output:
         print_json({"count": count, "tasks": [_described(one) for one in shown]})
         return
     table = Table(title=f"{len(shown)} of {count} dead tasks" if count else "no dead tasks")
-    for column in ("key", "handler", "outcome", "died", "runs", "error"):
+    for column in ("key", "handler", "outcome", "failed at", "attempts", "error"):
         table.add_column(column, no_wrap=column != "error")
     for one in shown:
         table.add_row(
             _name(one),
-            f"{one.handler} {one.kind}".strip() or "(no task)",
+            f"{one.handler} {one.kind}".strip() or "(invalid record)",
             one.outcome,
             moment(one.died_ms),
             str(len(one.attempts) or ""),
@@ -85,10 +93,10 @@ def list_dead(
 @asks
 def show_dead(
     client: Client,
-    names: Annotated[list[str], typer.Argument(metavar="KEY..", show_default=False)],
+    names: Annotated[list[str], typer.Argument(metavar="KEY...", help=NAMES_HELP, show_default=False)],
     json_output: JsonOption = False,
 ) -> None:
-    """Show all that is known of dead tasks, also of those that were dealt with."""
+    """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""
     chosen = _filter(names, "", "", "", "")
     found = {_name(one): one for page in client.dead(chosen, with_arguments=True) for one in page.tasks}
     if json_output:
@@ -97,7 +105,7 @@ def show_dead(
         for one in found.values():
             _say(one)
     if missing := [name for name in names if not any(name in (str(one.key), one.place) for one in found.values())]:
-        raise ending(f"no dead task: {', '.join(missing)}", EXIT_FAILED)
+        raise ending(f"not in the dead-letter queue: {', '.join(missing)}", EXIT_FAILED)
 
 
 @dead.command("retry")
@@ -114,9 +122,12 @@ def retry_dead(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Submit dead tasks again, each as a new task with a key of its own. Stopped in the middle: run it again, nothing is retried twice."""
+    """Resubmit dead tasks, each as a new task with a new key.
+
+    If the command is interrupted, run it again. No task is retried twice.
+    """
     chosen = _chosen(names, handler, since, error, outcome, all_of_them)
-    _confirm("Submit again", chosen, is_sure=yes or json_output)
+    _confirm("Retry", chosen, is_sure=yes or json_output)
     _settle(client, "retry", chosen, who, json_output)
 
 
@@ -134,7 +145,10 @@ def discard_dead(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Mark dead tasks as dealt with: they are listed no more. Their records stay, `show` finds them by key."""
+    """Remove tasks from the dead-letter queue without running them.
+
+    Their records are kept, so `quorate dead show KEY` still finds them.
+    """
     chosen = _chosen(names, handler, since, error, outcome, all_of_them)
     _confirm("Discard", chosen, is_sure=yes or json_output)
     _settle(client, "discard", chosen, who, json_output)
@@ -153,7 +167,7 @@ def _settle(client: Client, verb: str, chosen: DeadFilter, who: str | None, json
     if json_output:
         print_json({"verb": verb, "done": [asdict(one) for one in done], "failed": [asdict(one) for one in failed]})
     else:
-        echo(f"{len(done)} {'submitted again' if verb == 'retry' else 'discarded'}")
+        echo(f"{len(done)} {'resubmitted' if verb == 'retry' else 'discarded'}")
         if verb == "retry":
             for one in done if chosen.keys else ():
                 echo(f"{one.key} is now {one.new_key}")
@@ -162,17 +176,17 @@ def _settle(client: Client, verb: str, chosen: DeadFilter, who: str | None, json
     found = {str(one.key) for one in (*done, *failed)} | {one.place for one in (*done, *failed)}
     missing = [str(name) for name in (*chosen.keys, *chosen.places) if str(name) not in found]
     if missing:
-        raise ending(f"no dead task: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
+        raise ending(f"not in the dead-letter queue: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
     if failed:
-        raise ending(f"{len(failed)} were left as they are, the first because: {failed[0].error}", EXIT_FAILED)
+        raise ending(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
 
 
 def _newest(client: Client, chosen: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
     """And how many there are; the topic is read from its oldest record on."""
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
-    with Progress(TextColumn("looking"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
-        bar = progress.add_task("looking", total=None)
+    with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
+        bar = progress.add_task("searching", total=None)
         for page in client.dead(chosen):
             for one in page.tasks:
                 if (one.key or one.place) in seen:
@@ -191,7 +205,7 @@ def _chosen(
     names: list[str] | None, handler: str, since: str, error: str, outcome: str, all_of_them: bool
 ) -> DeadFilter:
     if not (names or handler or since or error or outcome or all_of_them):
-        raise Refused("which dead tasks? Give KEYs, --handler, --since, --error, --outcome, or --all")
+        raise Refused("no tasks selected: give task keys, --handler, --since, --error, --outcome or --all")
     return _filter(names, handler, since, error, outcome)
 
 
@@ -206,9 +220,11 @@ def _filter(names: list[str] | None, handler: str, since: str, error: str, outco
         elif re.fullmatch(r"\d{1,9}:\d{1,18}", name):
             places.append(name)
         else:
-            raise Refused(f"{name[:40]!r} is no key, and no PARTITION:OFFSET of a record in the dead topic")
+            raise Refused(
+                f"{name[:40]!r} is neither a task key nor the PARTITION:OFFSET of a record in the dead-letter topic"
+            )
     if len(names or ()) > NAMES_MAX:
-        raise Refused(f"{len(names or ())} keys: give {NAMES_MAX} at most, or a filter")
+        raise Refused(f"too many keys ({len(names or ())}): give at most {NAMES_MAX}, or use a filter")
     return DeadFilter(
         keys=tuple(keys),
         places=tuple(places),

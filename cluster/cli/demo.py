@@ -113,13 +113,16 @@ class LeaderWatch:
 
 
 def demo(
-    nodes: Annotated[int, typer.Option(min=1, help="How many nodes; the leader is killed from 3 on.")] = 3,
+    nodes: Annotated[
+        int, typer.Option(min=1, help="Number of nodes. The leader is killed only if there are at least 3.")
+    ] = 3,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object instead of a table.")] = False,
     directory: Annotated[
-        Path | None, typer.Option(help="Where the cluster lives; kept. Default: a temporary one, removed.")
+        Path | None,
+        typer.Option(help="Directory for the cluster's files, kept afterward. Default: a temporary directory."),
     ] = None,
 ) -> None:
-    """Run a real job on a local cluster, kill its leader on the way, and prove that nothing is lost."""
+    """Run a sample job on a local cluster, kill the leader, and verify that no task is lost."""
     notes = Console(stderr=True)
     place = Path(tempfile.mkdtemp(prefix="quorate-demo-")) if directory is None else directory.resolve()
     place.mkdir(parents=True, exist_ok=True)
@@ -153,7 +156,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
 
     database = place / "effects.sqlite"
     if database.exists():
-        raise Unavailable(f"{database} is from an earlier demo: name an empty --directory")
+        raise Unavailable(f"{database} is from an earlier demo: give an empty --directory")
     open_effects(database).close()
     files = standard_library()
     with contextlib.ExitStack() as ended:  # whatever happens: nodes first, then the broker
@@ -165,7 +168,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
         except BrokerError as error:
             notes.print(
                 f"[bold yellow]NOTICE: {APACHE_KAFKA} cannot be started: {escape(str(error))}[/bold yellow]\n"
-                f"The demo goes on with {MOCK_BROKER}: it speaks the protocol, but keeps nothing on disk.",
+                f"Continuing with {MOCK_BROKER}, which implements the Kafka protocol but stores nothing on disk.",
                 soft_wrap=True,
             )
             broker.stop()
@@ -230,19 +233,19 @@ def _work(
         watch = LeaderWatch([api for name, api in addresses.items() if name != leader])
         watch.start()
         try:
-            notes.print(f"Killed the leader {leader} with SIGKILL at {share:.0%} executed.")
+            notes.print(f"Killed the leader {leader} with SIGKILL after {share:.0%} of the tasks had finished.")
             restart_at = time.monotonic() + RESTART_AFTER_S
-            progress.update(bar, description=f"executed ([red]{leader} is dead[/red])")
+            progress.update(bar, description=f"executed ([red]{leader} is down[/red])")
             all_executed = _follow(client, keys, progress, bar, until=1.0, deadline=restart_at)
             time.sleep(max(0.0, restart_at - time.monotonic()))
             cluster.start_node(leader)
-            notes.print(f"Started {leader} again.")
+            notes.print(f"Restarted {leader}.")
             progress.update(bar, description=f"executed ({leader} is back)")
             all_executed = all_executed or _follow(client, keys, progress, bar, until=1.0, deadline=deadline)
         finally:
             without_leader_s = watch.stop()
         if not all_executed:
-            notes.print(f"[red]Not everything was executed within {EXECUTED_WITHIN_S:g} s.[/red]")
+            notes.print(f"[red]Some tasks did not finish within {EXECUTED_WITHIN_S:g} s.[/red]")
         return keys, without_leader_s
 
 
@@ -281,7 +284,7 @@ def _leader(client: Client) -> str:
             if view.is_leader:
                 return view.name
         time.sleep(VIEW_EVERY_S)
-    raise Unavailable(f"no node leads for {LEADER_WITHIN_S:g} s: see the nodes' logs")
+    raise Unavailable(f"no leader was elected within {LEADER_WITHIN_S:g} s: see the nodes' logs")
 
 
 def _effects(database: Path) -> list[int]:
@@ -292,18 +295,18 @@ def _effects(database: Path) -> list[int]:
 
 def _table(report: Report) -> Table:
     verdict = report.verdict
-    table = Table(title="The proof", show_header=True)
-    table.add_column("what")
-    table.add_column("number", justify="right")
-    table.add_column("witness", style="dim")
+    table = Table(title="Demo results", show_header=True)
+    table.add_column("measure")
+    table.add_column("value", justify="right")
+    table.add_column("source", style="dim")
     lost_style = "bold green" if verdict.nothing_lost else "bold red"
     table.add_row("submitted", f"{verdict.submitted}", f"the records in {report.broker}")
     table.add_row("executed", f"{verdict.executed}", "the ledger")
-    table.add_row("lost", f"[{lost_style}]{verdict.lost}[/]", "submitted and not executed")
+    table.add_row("lost", f"[{lost_style}]{verdict.lost}[/]", "submitted but not executed")
     table.add_row("effects", f"{verdict.effects}", "rows in the SQLite file")
-    table.add_row("doubled effects", f"{verdict.doubled_effects}", "allowed: the handler is at-least-once")
-    table.add_row("executed without effect", f"{verdict.missing_effects}", "the ledger against the rows")
+    table.add_row("duplicate effects", f"{verdict.doubled_effects}", "allowed: the handler is at-least-once")
+    table.add_row("executed without effect", f"{verdict.missing_effects}", "the ledger compared with the rows")
     table.add_row("dead", f"{report.dead}", "the ledger")
-    table.add_row("seconds without a leader", f"{report.seconds_without_leader:.2f}", "the living nodes")
-    table.add_row("seconds in all", f"{report.elapsed_s:.1f}", f"for {report.files} files")
+    table.add_row("seconds without a leader", f"{report.seconds_without_leader:.2f}", "the surviving nodes")
+    table.add_row("total seconds", f"{report.elapsed_s:.1f}", f"for {report.files} files")
     return table

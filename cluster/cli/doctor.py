@@ -10,7 +10,7 @@ import typer
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
 from quorate.cluster.values.errors import Unavailable
@@ -19,13 +19,17 @@ from quorate.cluster.values.views import MachineView
 
 @asks
 def doctor(client: Client, json_output: JsonOption = False) -> None:
-    """Look at nodes, settings, brokers, topics, clocks, disks, certificates and limits. Ends with 1 if something is wrong.
+    """Diagnose problems with nodes, settings, Kafka, clocks, disks, certificates and system limits.
 
-    It asks the nodes at the given addresses: name all. A node that does not start says more with `quorate node .. --check`.
+    Only the nodes at the given addresses are checked, so list them all. For a node that does not start, run
+    `quorate node --check` with its settings. Exits with status 1 if there is an error.
     """
     nodes = client.nodes()
     if not nodes:
-        raise Unavailable("no node answers: check the addresses; `quorate node .. --check` says why one does not start")
+        raise Unavailable(
+            "no node answers: check the addresses; if a node does not start, run `quorate node --check` with its "
+            "settings"
+        )
     machines = client.machines()
     say(diagnose(nodes, machines, datetime.now(UTC)), machines, json_output=json_output)
 
@@ -38,9 +42,13 @@ def say(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_ou
         print_json(told)
     else:
         for one in findings:
-            echo(f"{'wrong' if one.is_wrong else 'watch'}  {one.about}: {one.sentence}")
+            echo(f"{'error  ' if one.is_wrong else 'warning'}  {one.about}: {one.sentence}")
         wrong = sum(one.is_wrong for one in findings)
-        result = f"{wrong} wrong, {len(findings) - wrong} to watch" if findings else "nothing is wrong"
-        echo(f"looked at {', '.join(one.node for one in machines)}: {result}")
+        result = (
+            f"{counted(wrong, 'error')}, {counted(len(findings) - wrong, 'warning')}"
+            if findings
+            else "no problems found"
+        )
+        echo(f"checked {', '.join(one.node for one in machines)}: {result}")
     if not is_well:
         raise typer.Exit(EXIT_FAILED)

@@ -20,24 +20,26 @@ from quorate.cluster.cli.outcome import (
     ending,
     moment,
 )
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import DoubtView
 
 ERRORS_SHOWN = 5
 
-doubt = typer.Typer(no_args_is_help=True, help="Show and decide about tasks whose effect is unknown.")
+doubt = typer.Typer(
+    no_args_is_help=True, help="Inspect and resolve tasks in doubt, which may or may not have had their effect."
+)
 
 
 @doubt.command("list")
 @asks
 def list_doubts(
     client: Client,
-    limit: Annotated[int, typer.Option(min=1, max=1_000_000, help="So many, by rising keys.")] = 100,
+    limit: Annotated[int, typer.Option(min=1, max=1_000_000, help="Maximum number of tasks, lowest key first.")] = 100,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the keys in doubt and why their checks could not tell."""
+    """List the tasks in doubt, with the reason why each check was inconclusive."""
     shown: list[DoubtView] = []
     count = 0
     for page in client.doubts():
@@ -48,9 +50,9 @@ def list_doubts(
     if json_output:
         print_json({"count": count, "doubts": [_described(one) for one in shown]})
         return
-    table = Table(title=f"{len(shown)} of {count} keys in doubt" if count else "no key is in doubt")
-    for column in ("key", "since", "attempt", "node", "session", "why"):
-        table.add_column(column, no_wrap=column != "why")
+    table = Table(title=f"{len(shown)} of {count} tasks in doubt" if count else "no tasks in doubt")
+    for column in ("key", "since", "attempt", "node", "session", "reason"):
+        table.add_column(column, no_wrap=column != "reason")
     for one in shown:
         session = f"{one.session} ({'open' if one.session_open else 'closed'})"
         since = moment(one.since_ms) if one.since_ms else ""
@@ -61,7 +63,7 @@ def list_doubts(
 @doubt.command("show")
 @asks
 def show_doubts(client: Client, keys: KeysArgument, json_output: JsonOption = False) -> None:
-    """Show all that is known of keys in doubt: who ran them, what the check said, which task it is."""
+    """Show the arguments, attempts, node and check result of tasks in doubt."""
     found = [one for page in client.doubts(keys, with_tasks=True) for one in page.doubts]
     if json_output:
         print_json([_described(one) for one in found])
@@ -77,21 +79,30 @@ def show_doubts(client: Client, keys: KeysArgument, json_output: JsonOption = Fa
 def resolve_doubts(
     client: Client,
     keys: SomeKeysArgument = None,
-    executed: Annotated[bool, typer.Option("--executed", help="The effect is there: never run again.")] = False,
+    executed: Annotated[
+        bool, typer.Option("--executed", help="The effect happened: mark the tasks as done and never run them again.")
+    ] = False,
     retry: Annotated[
-        bool, typer.Option("--retry", help="The effect is not there: run it, without asking the check again.")
+        bool,
+        typer.Option("--retry", help="The effect did not happen: run the tasks again without repeating the check."),
     ] = False,
     why: Annotated[
-        str, typer.Option("--why", metavar="TEXT", help="Instead of KEYs: all with this text in their reason.")
+        str,
+        typer.Option(
+            "--why", metavar="TEXT", help="Instead of giving keys, select all tasks whose reason contains this text."
+        ),
     ] = "",
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Decide about keys in doubt. Look at the world outside first: nobody checks this word."""
+    """Resolve tasks in doubt by stating whether their effect happened.
+
+    Look in the external system first. Quorate does not verify your decision.
+    """
     if executed == retry:
-        raise Refused("decide what? Give either --executed or --retry")
+        raise Refused("give either --executed or --retry")
     if bool(keys) == bool(why):
-        raise Refused("which keys in doubt? Give KEYs, or --why with a part of their reason")
+        raise Refused("give either task keys or --why with part of their reason")
     decision = "executed" if executed else "retry"
     chosen = list(dict.fromkeys(keys or ())) or [
         one.key for page in client.doubts() for one in page.doubts if why.casefold() in one.why.casefold()
@@ -102,47 +113,49 @@ def resolve_doubts(
         decided = [view.key for view in views if not view.error]
         print_json({"decision": decision, "keys": decided, "failed": [asdict(view) for view in failed]})
     else:
-        said = "are executed" if executed else "may run again"
-        echo(f"{len(views) - len(failed)} keys {said}")
+        said = "marked as executed" if executed else "released to run again"
+        echo(f"{counted(len(views) - len(failed), 'task')} {said}")
         for view in failed[:ERRORS_SHOWN]:
             echo(view.error)
     if failed:
-        raise ending(f"{len(failed)} keys were left as they are: {failed[0].error}", EXIT_FAILED)
+        raise ending(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
 
 
 @doubt.command("overtaken")
 @asks
 def list_overtaken(
     client: Client,
-    limit: Annotated[int, typer.Option(min=1, max=1000, help="The newest so many.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, max=1000, help="Maximum number of entries, newest first.")] = 50,
     json_output: JsonOption = False,
 ) -> None:
-    """Show possible double effects: runs that were marked when another session had their key already."""
+    """List possible duplicate effects: runs that finished after another session had taken over the task."""
     page = client.overtaken()
     shown = page.overtaken[:limit]
     if json_output:
         print_json({"count": page.total, "overtaken": [asdict(one) for one in shown]})
         return
     table = Table(
-        title=f"{len(shown)} of {page.total} possible double effects" if page.total else "no possible double effect"
+        title=f"{len(shown)} of {page.total} possible duplicate effects"
+        if page.total
+        else "no possible duplicate effects"
     )
-    for column in ("key", "marked late", "by then had by", "at", "key is"):
-        table.add_column(column, no_wrap=column != "by then had by")
+    for column in ("key", "late run", "taken over by", "at", "outcome"):
+        table.add_column(column, no_wrap=column != "taken over by")
     for one in shown:
         table.add_row(
             str(one.key),
             _run(one.attempt, one.session, one.node),
-            _run(one.by_attempt, one.by_session, one.by_node) if one.by_attempt else "others",
+            _run(one.by_attempt, one.by_session, one.by_node) if one.by_attempt else "another session",
             moment(one.at_ms) if one.at_ms else "",
-            one.outcome or "open",
+            one.outcome or "unfinished",
         )
     print_table(table)
 
 
 def _run(attempt: int, session: int, node: str) -> str:
     """Whose session it was is known as long as it is open, or claims stand under it."""
-    what = f"attempt {attempt}" if attempt else "a first run"
-    whose = f"session {session}" if session else "a session that is forgotten"
+    what = f"attempt {attempt}" if attempt else "first run"
+    whose = f"session {session}" if session else "an unknown session"
     return f"{what} of {whose}" + (f" ({node})" if node else "")
 
 
@@ -153,9 +166,9 @@ def _described(one: DoubtView) -> dict[str, Any]:
 def _say(one: DoubtView) -> None:
     echo(f"{one.key} {one.handler} {one.kind}".rstrip())
     is_open = "which is open" if one.session_open else "which is closed"
-    echo(f"  attempt {one.attempt} by session {one.session} of {one.node or 'a node that is gone'}, {is_open}")
+    echo(f"  attempt {one.attempt} by session {one.session} of {one.node or 'an unknown node'}, {is_open}")
     since = f" (in doubt since {moment(one.since_ms)})" if one.since_ms else ""
-    echo(f"  the check: {one.why}{since}")
+    echo(f"  check result: {one.why}{since}")
     if one.submitted_ms:
         echo(f"  submitted {moment(one.submitted_ms)}")
     if one.arguments is not None:

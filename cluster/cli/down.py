@@ -13,12 +13,13 @@ from quorate.cluster.local.local_cluster import LocalCluster
 
 
 def down(
-    directory: Annotated[Path, typer.Option("--dir", help="As given to `quorate up`.")], json_output: JsonOption = False
+    directory: Annotated[Path, typer.Option("--dir", help="The directory that was given to `quorate up`.")],
+    json_output: JsonOption = False,
 ) -> None:
-    """End the nodes and the broker of a local cluster."""
+    """Stop the nodes and the broker of a local cluster. Its data is kept."""
     with one_sentence():
         ended = LocalCluster.attach(directory).down()
         if json_output:
             print_json({"ended": ended})
         else:
-            echo(f"ended: {', '.join(ended) or 'nothing was running'}")
+            echo(f"stopped: {', '.join(ended) or 'nothing was running'}")

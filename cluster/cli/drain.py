@@ -16,25 +16,28 @@ from quorate.cluster.values.views import DrainState
 EMPTY_WITHIN_S = 30.0
 LOOK_S = 0.2
 SENTENCES = {
-    "": "does not answer here: whether it still runs something is not known",
-    DrainState.UNDER_WAY: "still runs what it had begun: look at `quorate lanes`",
-    DrainState.DONE: "has no task any more",
+    "": "does not answer at the given addresses, so it may still be running tasks",
+    DrainState.UNDER_WAY: "is still finishing its running tasks: see `quorate lanes`",
+    DrainState.DONE: "has no tasks left",
 }
 
 
 @asks
 def drain(
     client: Client,
-    node: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen.")],
-    undo: Annotated[bool, typer.Option("--undo", help="Let it take work again.")] = False,
+    node: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")],
+    undo: Annotated[bool, typer.Option("--undo", help="Let the node accept tasks again.")] = False,
     timeout_s: TimeoutOption = EMPTY_WITHIN_S,
     json_output: JsonOption = False,
 ) -> None:
-    """Let a node take no new work and end what it runs, until that is undone. It stays up and a member."""
+    """Stop giving new tasks to a node, and wait for its running tasks to finish.
+
+    The node keeps running and remains a member. It stays drained until you use --undo.
+    """
     subject = f"node:{node}"
     if undo:
         client.resume(subject)
-        state, sentence = "", f"{node} takes work again"
+        state, sentence = "", f"{node} accepts tasks again"
     else:
         client.pause(subject)
         state = _await_empty(client, node, timeout_s)

@@ -12,5 +12,5 @@ def main() -> None:
     try:
         from quorate.cluster.cli.main import app
     except KeyboardInterrupt:
-        sys.exit("stopped by you")
+        sys.exit("interrupted")
     app()

@@ -12,12 +12,12 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
 
-WORDS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "came in doubt"}
+WORDS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}
 
 
 @asks
 def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
-    """Say why a task has not run yet, or ran twice, and what happened to it since it was accepted."""
+    """Explain why a task has not run yet or ran twice, and show its history."""
     view = client.explain(key)
     if json_output:
         print_json(asdict(view))
@@ -26,7 +26,7 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
     for why in view.whys:
         echo(f"  {why.sentence}")
     if story := list(_story(view)):
-        echo("what happened")
+        echo("history")
         for at_ms, line in story:
             echo(f"  {moment(at_ms)}  {line}")
 

@@ -13,25 +13,33 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import NO_NODE, JsonOption, WhoOption, moment
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import HandlersView
 
 SourceArgument = Annotated[
-    str, typer.Argument(metavar="SOURCE", help="As `quorate handlers list` names it.", show_default=False)
+    str,
+    typer.Argument(
+        metavar="SOURCE", help="Name of the handler source, as shown by `quorate handlers list`.", show_default=False
+    ),
 ]
 
-OldArgument = Annotated[str, typer.Argument(metavar="OLD", help="A handler's former name.", show_default=False)]
-NewArgument = Annotated[str, typer.Argument(metavar="NEW", help="One that some node has.", show_default=False)]
+OldArgument = Annotated[str, typer.Argument(metavar="OLD", help="The handler's old name.", show_default=False)]
+NewArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="NEW", help="The handler's new name. At least one node must have this handler.", show_default=False
+    ),
+]
 
-handlers = typer.Typer(no_args_is_help=True, help="Show, reload and disable sources of handlers.")
+handlers = typer.Typer(no_args_is_help=True, help="List, reload, disable and rename handlers.")
 
 
 @handlers.command("list")
 @asks
 def list_handlers(client: Client, json_output: JsonOption = False) -> None:
-    """Show the sources of handlers of the nodes that answer, the tasks that wait for handlers that no node has, and renames."""
+    """List each node's handler sources, the tasks waiting for a missing handler, and active renames."""
     views = client.handlers()
     if not views:
         raise Unavailable(NO_NODE)
@@ -42,26 +50,37 @@ def list_handlers(client: Client, json_output: JsonOption = False) -> None:
 @asks
 def reload(
     client: Client,
-    source: Annotated[str, typer.Argument(metavar="[SOURCE]", help="Default: all of them.", show_default=False)] = "",
+    source: Annotated[
+        str,
+        typer.Argument(
+            metavar="[SOURCE]", help="The handler source to reload. Default: all sources.", show_default=False
+        ),
+    ] = "",
     json_output: JsonOption = False,
 ) -> None:
-    """Load handlers anew on every node. Running tasks finish in the old version; one that does not load is refused."""
+    """Reload handlers on every node.
+
+    Running tasks finish on the old version. If the new version fails to load, the old one stays in use.
+    """
     views = client.reload_handlers(source)
     if json_output:
         _show(views, json_output)
     else:
         names = ", ".join(view.node for view in views)
-        echo(f"being loaded on {names}: `quorate handlers list` tells what becomes of it")
+        echo(f"reloading on {names}: see `quorate handlers list` for the result")
 
 
 @handlers.command()
 @asks
 def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
-    """Run nothing more of a source, on any node. Its tasks wait until it is enabled; new ones are refused if no other source has them."""
+    """Disable a handler source on every node.
+
+    Its queued tasks wait until it is enabled. New tasks are refused unless another source provides their handler.
+    """
     known = {one.name for view in client.handlers() for one in view.sources}
     if source not in known:
         names = ", ".join(sorted(known)) or "none"
-        raise Refused(f"no node has a source of handlers named {source!r}; there are: {names}")
+        raise Refused(f"no node has a handler source named {source!r}; the sources are: {names}")
     client.pause(f"source:{source}", who=who)
     echo(f"{source} is disabled: its tasks wait until `quorate handlers enable {source}`")
 
@@ -69,7 +88,7 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
 @handlers.command()
 @asks
 def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
-    """Load a disabled source again."""
+    """Enable a disabled handler source and load it again."""
     client.resume(f"source:{source}", who=who)
     echo(f"{source} is enabled")
 
@@ -77,20 +96,26 @@ def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> Non
 @handlers.command()
 @asks
 def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = None) -> None:
-    """Run what waits for OLD, which no node has, as NEW, and so whatever is still submitted as OLD."""
+    """Run tasks submitted for handler OLD with handler NEW.
+
+    The rename applies to queued and future tasks, once no node has OLD.
+    """
     count = {one.handler: one.tasks for one in client.rename_handler(old, new, who=who).waiting}.get(old, 0)
     if old in {handler for view in client.handlers() for one in view.sources for handler in one.handlers}:
-        echo(f"{old} is {new} as soon as no node has {old} any more; until then its tasks run there")
+        echo(f"{old} will be renamed to {new} once no node has {old}; until then its tasks run unchanged")
     else:
-        echo(f"{old} is {new} from now on, for {count} tasks that wait too: `quorate handlers unrename {old}` ends it")
+        echo(
+            f"{old} is renamed to {new}, including {counted(count, 'queued task')}; undo with `quorate handlers "
+            f"unrename {old}`"
+        )
 
 
 @handlers.command()
 @asks
 def unrename(client: Client, old: OldArgument, who: WhoOption = None) -> None:
-    """Take a rename back. Tasks that were renamed meanwhile stay so."""
+    """Undo a rename. Tasks that were already renamed keep the new name."""
     client.unrename_handler(old, who=who)
-    echo(f"{old} is {old} again")
+    echo(f"{old} is no longer renamed")
 
 
 def _show(views: Sequence[HandlersView], json_output: bool) -> None:
@@ -101,7 +126,7 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
     for title in ("node", "source", "version", "state"):
         table.add_column(title, no_wrap=True)
     table.add_column("handlers")
-    table.add_column("last trouble")
+    table.add_column("last error")
     for view in views:
         for one in view.sources:
             table.add_row(view.node, one.name, one.version, one.state, ", ".join(one.handlers), one.why)
@@ -109,12 +134,13 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
     best = max(views, key=lambda view: view.is_all_waiting)
     for waits in best.waiting:
         echo(
-            f"{waits.tasks} tasks wait for {waits.handler}, which no node has: `quorate handlers rename {waits.handler} NEW`, or "
-            f"`quorate purge handler:{waits.handler}`"
+            f"{counted(waits.tasks, 'task')} waiting for {waits.handler}, which no node has: use `quorate "
+            f"handlers rename {waits.handler} NEW` or `quorate purge handler:{waits.handler}`"
         )
     if not best.is_all_waiting:
-        echo("not all that waits was looked through yet: there may be more tasks whose handler no node has")
+        echo("the scan of waiting tasks is not finished: more tasks may be waiting for a missing handler")
     for made in best.renames:
         echo(
-            f"{made.old} is {made.new}, says {made.who} ({moment(made.at_ms)}): `quorate handlers unrename {made.old}`"
+            f"{made.old} was renamed to {made.new} by {made.who} ({moment(made.at_ms)}); undo with `quorate "
+            f"handlers unrename {made.old}`"
         )

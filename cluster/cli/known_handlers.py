@@ -25,10 +25,11 @@ def complete_handler(context: typer.Context, incomplete: str) -> list[str]:
 
 
 HandlerArgument = Annotated[
-    str | None, typer.Argument(metavar="NAME", help="The handler.", show_default=False, autocompletion=complete_handler)
+    str | None,
+    typer.Argument(metavar="NAME", help="Name of the handler.", show_default=False, autocompletion=complete_handler),
 ]
 HandlerOption = Annotated[
-    str, typer.Option("--handler", metavar="NAME", help="Only its tasks.", autocompletion=complete_handler)
+    str, typer.Option("--handler", metavar="NAME", help="Only tasks of this handler.", autocompletion=complete_handler)
 ]
 
 

@@ -14,15 +14,15 @@ from quorate.cluster.client.client import Client
 
 @asks
 def labels(client: Client, json_output: JsonOption = False) -> None:
-    """Show what the cluster knows of its handlers' work."""
+    """Show the measured run time and assigned lane of each handler and kind."""
     rows = client.labels()
     if json_output:
         print_json([asdict(row) for row in rows])
         return
-    table = Table(caption="* the lane where tasks are stored")
+    table = Table(caption="* new tasks are stored in this lane")
     for title in ("handler", "kind", "lane", "node", "mean", "p95", "cpu", "samples"):
         table.add_column(title, no_wrap=True)
-    table.add_column("why")
+    table.add_column("reason")
     for row in rows:
         table.add_row(
             row.handler,

@@ -23,10 +23,12 @@ MEBIBYTE = 1024 * 1024
 @asks
 def lanes(
     client: Client,
-    why: Annotated[bool, typer.Option("--why", help="Also the newest decisions, each with its reason.")] = False,
+    why: Annotated[
+        bool, typer.Option("--why", help="Also show recent scheduling decisions and their reasons.")
+    ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the lanes and runners of the nodes that answer."""
+    """Show the running and queued tasks in each lane, and each node's workers."""
     views = client.lanes(with_reasons=why)
     if not views:
         raise Unavailable(NO_NODE)
@@ -44,7 +46,7 @@ def lanes(
 
 def _lanes(views: Sequence[LanesView]) -> Table:
     table = Table(title="lanes")
-    for title in ("node", "lane", "running/slots", "queued", "backlog", "room", "mean run", "median wait"):
+    for title in ("node", "lane", "running/slots", "queued", "backlog", "capacity", "mean run time", "p50 wait"):
         table.add_column(title, no_wrap=True)
     for view in views:
         for lane in view.lanes:
@@ -62,8 +64,8 @@ def _lanes(views: Sequence[LanesView]) -> Table:
 
 
 def _runners(views: Sequence[LanesView]) -> Table:
-    table = Table(title="runners")
-    for title in ("node", "pid", "form", "for", "state", "running/slots", "memory"):
+    table = Table(title="workers")
+    for title in ("node", "pid", "mode", "tasks", "state", "running/slots", "memory"):
         table.add_column(title, no_wrap=True)
     for view in views:
         for one in view.runners:
@@ -80,8 +82,8 @@ def _runners(views: Sequence[LanesView]) -> Table:
 
 
 def _longest(views: Sequence[LanesView]) -> Table:
-    table = Table(title="running longest")
-    for title in ("task", "handler", "lane", "node", "for"):
+    table = Table(title="longest-running tasks")
+    for title in ("task", "handler", "lane", "node", "running for"):
         table.add_column(title, no_wrap=True)
     running = [(one, view.node) for view in views for one in view.longest]
     for one, node in sorted(running, key=lambda row: row[0].running_s, reverse=True)[:LONGEST_SHOWN]:
@@ -90,8 +92,8 @@ def _longest(views: Sequence[LanesView]) -> Table:
 
 
 def _backlog(backlog: Sequence[BacklogView]) -> Table:
-    table = Table(title="whole cluster")
-    for title in ("lane", "tasks not executed", "seconds of work", ""):
+    table = Table(title="cluster backlog")
+    for title in ("lane", "unfinished tasks", "estimated work", ""):
         table.add_column(title, no_wrap=True)
     for one in backlog:
         table.add_row(one.lane, str(one.tasks), seconds(one.seconds), "paused" if one.paused else "")
@@ -99,10 +101,10 @@ def _backlog(backlog: Sequence[BacklogView]) -> Table:
 
 
 def _reasons(views: Sequence[LanesView]) -> Table:
-    table = Table(title="decisions, newest last")
-    for title in ("when", "node", "what", "decision"):
+    table = Table(title="scheduling decisions, newest last")
+    for title in ("time", "node", "subject", "decision"):
         table.add_column(title, no_wrap=True)
-    table.add_column("why")
+    table.add_column("reason")
     rows = sorted((one.at_ms, view.node, one.subject, one.decision, one.why) for view in views for one in view.reasons)
     for at_ms, node, subject, decision, reason in rows:
         table.add_row(moment(at_ms), node, subject, decision, reason)

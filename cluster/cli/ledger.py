@@ -19,19 +19,19 @@ from quorate.consensus.errors import ConsensusError
 if TYPE_CHECKING:
     from quorate.consensus import StoredLedger
 
-SOURCE = "A node's --data-dir, or a file of `quorate ledger save`."
+SOURCE = "A node's --data-dir, or a backup file written by `quorate ledger save`."
 DataDirOption = Annotated[Path, typer.Option(help="The node's --data-dir.")]
 
-ledger = typer.Typer(no_args_is_help=True, help="Save, show and restore the ledger of a node.")
+ledger = typer.Typer(no_args_is_help=True, help="Back up, inspect and restore a node's ledger.")
 
 
 @ledger.command()
 def save(
-    file: Annotated[Path, typer.Argument(help="Is replaced as a whole.")],
+    file: Annotated[Path, typer.Argument(help="The backup file to write. An existing file is replaced.")],
     data_dir: DataDirOption,
     json_output: JsonOption = False,
 ) -> None:
-    """Write the ledger of a node to one file. The node may work meanwhile."""
+    """Back up a node's ledger to a file. The node can keep running."""
     with one_sentence():
         found = _read(data_dir)
         try:
@@ -43,7 +43,7 @@ def save(
 
 @ledger.command()
 def show(source: Annotated[Path, typer.Argument(help=SOURCE)], json_output: JsonOption = False) -> None:
-    """Say how far a ledger reaches and what is in it."""
+    """Show a ledger's members, last entry and task counts."""
     with one_sentence():
         _tell(_read(source), json_output=json_output)
 
@@ -51,19 +51,28 @@ def show(source: Annotated[Path, typer.Argument(help=SOURCE)], json_output: Json
 @ledger.command()
 def restore(
     data_dir: DataDirOption,
-    listen: Annotated[str, typer.Option(metavar="H:P", help="The node's --listen.")],
-    source: Annotated[Path | None, typer.Argument(help=f"{SOURCE} Default: what is in --data-dir.")] = None,
+    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="The node's --listen address.")],
+    source: Annotated[Path | None, typer.Argument(help=f"{SOURCE} Default: the ledger in --data-dir.")] = None,
     kafka: Annotated[
-        str, typer.Option(help="H:P[,H:P] of the brokers: shows first what will run.", envvar="QUORATE_KAFKA")
+        str,
+        typer.Option(
+            help="Comma-separated HOST:PORT addresses of the Kafka brokers. If given, first lists the tasks that will run.",
+            envvar="QUORATE_KAFKA",
+        ),
     ] = "",
-    kafka_config: Annotated[Path | None, typer.Option(help="As of the node.", envvar="QUORATE_KAFKA_CONFIG")] = None,
-    prefix: Annotated[str, typer.Option(help="As of the node.", envvar="QUORATE_PREFIX")] = "quorate",
+    kafka_config: Annotated[
+        Path | None,
+        typer.Option(help="Kafka client properties file, as for `quorate node`.", envvar="QUORATE_KAFKA_CONFIG"),
+    ] = None,
+    prefix: Annotated[
+        str, typer.Option(help="Prefix of the Kafka topic names, as for `quorate node`.", envvar="QUORATE_PREFIX")
+    ] = "quorate",
     is_sure: YesOption = False,
 ) -> None:
-    """Let one node go on alone, when a majority of the disks is lost for good.
+    """Restore a ledger as a single-node cluster, after a quorum of the nodes' disks is permanently lost.
 
-    Among the survivors take the one whose ledger has the highest entry. Never start the others again with what they have: they join with
-    new directories.
+    Use the surviving ledger with the highest entry number. Never restart the other nodes with their old data: they
+    must join with empty data directories.
     """
     from quorate.cluster.kafka.uncompleted import uncompleted_tasks
     from quorate.cluster.node.topics_owner import OF_ONE_LIFE
@@ -76,15 +85,18 @@ def restore(
             access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
             _tell_tasks(uncompleted_tasks(access, prefix, found.is_executed))
         if not is_sure:
-            typer.confirm(f"Let {listen} go on with this ledger, alone?", abort=True)
+            typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
         for value in OF_ONE_LIFE:  # so the node takes the topics over, and its keys begin above all that stand there
             found.unbind(value)
         try:
             moved = found.begin_anew(target, listen)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None
-    echo(f"{target} is ready{f'; what was there is in {moved}' if moved else ''}")
-    echo(f"now start {listen} as always, then the others with new directories and --join, and `quorate member add`")
+    echo(f"{target} is ready{f'; the previous ledger was moved to {moved}' if moved else ''}")
+    echo(
+        f"next: start {listen} as usual, start the other nodes with empty data directories and --join, then "
+        "add each with `quorate member add`"
+    )
 
 
 def _read(path: Path) -> StoredLedger:
@@ -115,20 +127,21 @@ def _tell(found: StoredLedger, *, json_output: bool) -> None:
         return
     age = seconds(max(0.0, time.time() - found.time_ms / 1000))
     echo(f"ledger of {found.node}, members {', '.join(found.members)}")
-    echo(f"ends with entry {found.index:,} of {moment(found.time_ms)}, {age} ago")
+    echo(f"last entry {found.index:,}, written {moment(found.time_ms)} ({age} ago)")
     echo(
-        f"{numbers['executed']:,} tasks executed, keys given out below {numbers['keys_given_out_below']:,}, "
+        f"{numbers['executed']:,} tasks executed, all issued keys below {numbers['keys_given_out_below']:,}, "
         f"{numbers['unique_values']:,} unique values"
     )
 
 
 def _tell_tasks(tasks: Counter[str]) -> None:
     if not tasks:
-        echo("in Kafka no task waits that this ledger does not know as executed")
+        echo("no task will run: this ledger records every task in Kafka as executed")
         return
-    echo(f"{tasks.total():,} tasks in Kafka are not executed by this ledger, and will run:")
+    echo(f"{tasks.total():,} tasks in Kafka are not recorded as executed in this ledger, and will run:")
     for handler, count in tasks.most_common():
         echo(f"  {count:>9,}  {handler}")
     echo(
-        "those that ran after its last entry run again; exactly-once tasks are checked first, at-most-once ones are not"
+        "tasks that ran after the last entry will run again; exactly-once tasks are checked first, "
+        "at-most-once tasks are not"
     )

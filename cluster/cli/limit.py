@@ -19,33 +19,43 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import ChangeView, LimitsView
 
 HISTORY_SHOWN = 20
-WorkArgument = Annotated[str, typer.Argument(metavar="handler:NAME|lane:NAME", show_default=False)]
+WorkArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="handler:NAME|lane:NAME",
+        help="The handler or lane, such as handler:send_mail or lane:io-long.",
+        show_default=False,
+    ),
+]
 SubjectArgument = Annotated[
     str,
     typer.Argument(
         metavar="SUBJECT",
-        help="total:NAME (tasks of a handler at once in the whole cluster), tenant:NAME (the same for each `tenant=` of them), "
-        "rate:NAME (that start a minute there), handler:NAME or "
-        "lane:NAME (tasks at once on each node), workers, io-threads, loop-tasks, max-backlog-s.",
+        help="What to limit. total:HANDLER: concurrent tasks in the whole cluster. tenant:HANDLER: concurrent "
+        "tasks per tenant. rate:HANDLER: task starts per minute in the whole cluster. handler:HANDLER or "
+        "lane:LANE: concurrent tasks per node. Or one of the per-node settings workers, io-threads, "
+        "loop-tasks and max-backlog-s.",
         show_default=False,
     ),
 ]
 
-limit = typer.Typer(no_args_is_help=True, help="Show and change limits, on all nodes at once.")
+limit = typer.Typer(
+    no_args_is_help=True, help="Show and change concurrency limits and rate limits while the cluster runs."
+)
 
 
 @limit.command("list")
 @asks
 def list_limits(client: Client, json_output: JsonOption = False) -> None:
-    """Show what is in force, and the newest changes."""
+    """List the active limits, pauses and purges, and recent changes."""
     view = client.limits()
     if json_output:
         print_json(asdict(view))
         return
     in_force = [*view.numbers, *view.paused, *view.purged]
-    print_table(_table("in force", in_force) if in_force else Table(title="nothing is limited, paused or purged"))
+    print_table(_table("active", in_force) if in_force else Table(title="no active limits, pauses or purges"))
     if view.history:
-        print_table(_table("newest changes", view.history[-HISTORY_SHOWN:]))
+        print_table(_table("recent changes", view.history[-HISTORY_SHOWN:]))
 
 
 @limit.command("set")
@@ -59,13 +69,14 @@ def set_limit(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Set a limit, until it is cleared."""
+    """Set a concurrency limit, rate limit or per-node setting. It applies until it is cleared."""
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
     _say(
         view,
-        f"{subject} is {number}" + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
+        f"{subject} is set to {number}"
+        + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
         json_output,
     )
 
@@ -76,19 +87,26 @@ def clear(
     client: Client,
     subject: Annotated[
         str,
-        typer.Argument(metavar="SUBJECT", help="As for set; purge:handler:NAME forgets a purge.", show_default=False),
+        typer.Argument(
+            metavar="SUBJECT",
+            help="The limit to clear, as for `quorate limit set`. purge:handler:NAME removes the record of a purge.",
+            show_default=False,
+        ),
     ],
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Clear a limit: from now on it is as measured, or as the node was started."""
+    """Clear a limit, returning to the automatic value or the node's own setting."""
     view = client.clear_limit(subject, who=who)
-    _say(view, f"{subject} is not limited any more", json_output)
+    _say(view, f"the limit on {subject} is cleared", json_output)
 
 
 @asks
 def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
-    """Start nothing more of a handler or lane. What runs may end; tasks are still taken and kept."""
+    """Pause a handler or lane.
+
+    Running tasks finish. New tasks are still accepted, and wait until `quorate resume`.
+    """
     view = client.pause(subject, who=who)
     _warn_if_unknown(client, subject)
     _say(view, f"{subject} is paused: its tasks are kept until `quorate resume {subject}`", json_output)
@@ -96,9 +114,9 @@ def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_out
 
 @asks
 def resume(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
-    """Run again what was paused."""
+    """Resume a paused handler or lane."""
     view = client.resume(subject, who=who)
-    _say(view, f"{subject} runs again", json_output)
+    _say(view, f"{subject} is resumed", json_output)
 
 
 @asks
@@ -109,11 +127,14 @@ def purge(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Cancel all tasks of a handler or lane that were submitted until now and have not started. They cannot be brought back."""
+    """Cancel all tasks of a handler or lane that have not started.
+
+    Tasks submitted afterward are not affected. A purge cannot be undone.
+    """
     if not yes and not json_output:
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
     view = client.purge(subject, who=who)
-    _say(view, f"what was submitted of {subject} until now and did not start is cancelled", json_output)
+    _say(view, f"{subject} is purged: all of its tasks that had not started are cancelled", json_output)
 
 
 def _limit_value(subject: str, text: str) -> int:
@@ -142,7 +163,7 @@ def _say(view: LimitsView, sentence: str, json_output: bool) -> None:
 
 def _table(title: str, changes: Sequence[ChangeView]) -> Table:
     table = Table(title=title)
-    for column in ("subject", "what", "who", "when"):
+    for column in ("subject", "change", "changed by", "time"):
         table.add_column(column, no_wrap=True)
     for one in changes:
         what = one.verb if one.value is None else f"{one.verb} to {one.value}"

@@ -11,7 +11,7 @@ from quorate.executor.log_lines import lines_of
 from quorate.executor.task import LogForm
 
 LogOption = Annotated[
-    LogForm, typer.Option("--log", envvar="QUORATE_LOG", help="How lines of the log look; json: an object each.")
+    LogForm, typer.Option("--log", envvar="QUORATE_LOG", help="Log format: text, or json for one object per line.")
 ]
 
 

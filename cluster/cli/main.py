@@ -11,7 +11,7 @@ from quorate.cluster.cli.commands import CommandGroup
 app = typer.Typer(
     name="quorate",
     cls=CommandGroup,
-    help="Distributed tasks: Raft decides what has run, Kafka keeps the tasks.",
+    help="Quorate is a task queue for Python that stores tasks in Kafka and coordinates its nodes with Raft.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )
@@ -29,7 +29,13 @@ def _say_version(is_asked: bool) -> None:
 @app.callback()
 def main(
     version: Annotated[
-        bool, typer.Option("--version", callback=_say_version, is_eager=True, help="Show the versions of the parts.")
+        bool,
+        typer.Option(
+            "--version",
+            callback=_say_version,
+            is_eager=True,
+            help="Show the versions of Quorate and its main dependencies.",
+        ),
     ] = False,
 ) -> None:
     pass

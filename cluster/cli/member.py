@@ -16,22 +16,22 @@ from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
 TIMEOUT_S = 30.0  # a node that joins is fed the whole ledger first
-NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen.")]
+NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")]
 
-member = typer.Typer(no_args_is_help=True, help="Show and change the Raft group.")
+member = typer.Typer(no_args_is_help=True, help="Add, remove, drain and restart the cluster's nodes.")
 
 
 @member.command("list")
 @asks
 def list_members(client: Client, json_output: JsonOption = False) -> None:
-    """Show the members, as the first node that answers knows them."""
+    """List the members of the Raft group, as seen by the first node that answers."""
     members = client.members()
     if json_output:
         print_json([asdict(one) for one in members])
         return
     for one in members:
         state = "leader" if one.is_leader else "connected" if one.connected else "not connected"
-        state = "works without a vote" if one.without_vote else state
+        state = "non-voting" if one.without_vote else state
         echo(f"{one.node}  {state}{', drained' if one.drained else ''}")
 
 
@@ -40,9 +40,12 @@ def list_members(client: Client, json_output: JsonOption = False) -> None:
 def add(
     client: Client, node: NodeArgument, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False
 ) -> None:
-    """Add a node. Start it first: quorate node --join --peers H:P,.. with the other options of its own."""
+    """Add a node to the Raft group as a voter.
+
+    Start the node first, with `quorate node --join --peers HOST:PORT,...` and its other settings.
+    """
     group = client.add_member(node, timeout_s)
-    _say(group, f"{node} belongs to the group", json_output)
+    _say(group, f"{node} was added; the voters are", json_output)
 
 
 member.command("drain")(drain)
@@ -55,13 +58,13 @@ member.command("roll")(roll)
 def remove(
     client: Client, node: NodeArgument, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False
 ) -> None:
-    """Remove a node, running or not. Stop it afterwards."""
+    """Remove a node from the Raft group, whether or not it is running. Stop the node afterward."""
     group = client.remove_member(node, timeout_s)
-    _say(group, f"{node} no longer belongs to the group", json_output)
+    _say(group, f"{node} was removed; the voters are", json_output)
 
 
 def _say(group: list[str], sentence: str, json_output: bool) -> None:
     if json_output:
         print_json({"group": group})
     else:
-        echo(f"{sentence}: {', '.join(group)}")
+        echo(f"{sentence} {', '.join(group)}")

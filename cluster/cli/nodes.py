@@ -12,7 +12,7 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import NO_NODE, JsonOption
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import NodeView
@@ -24,11 +24,11 @@ EXPIRES_SOON = timedelta(days=30)
 def nodes(
     client: Client,
     latency: Annotated[
-        bool, typer.Option("--latency", help="Who reaches whom, and how fast: all nodes are asked.")
+        bool, typer.Option("--latency", help="Show the round-trip time between every pair of nodes.")
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """List the nodes that answer."""
+    """List the reachable nodes with their state, leader and load."""
     views = client.nodes()
     if not views:
         raise Unavailable(NO_NODE)
@@ -57,9 +57,9 @@ def nodes(
             echo(_certificate(view.name, datetime.fromisoformat(view.certificate_ends), datetime.now(UTC)))
     waiting = {name: max(view.counters.get(name, 0) for view in views) for name in ("in_doubt", "dead_open")}
     if waiting["in_doubt"]:
-        echo(f"{waiting['in_doubt']} keys are in doubt and wait for your word: `quorate doubt list`")
+        echo(f"{counted(waiting['in_doubt'], 'task')} in doubt, waiting for your decision: `quorate doubt list`")
     if waiting["dead_open"]:
-        echo(f"{waiting['dead_open']} dead tasks were not dealt with: `quorate dead list`")
+        echo(f"{counted(waiting['dead_open'], 'task')} in the dead-letter queue: `quorate dead list`")
 
 
 def round_trips(views: Sequence[NodeView]) -> dict[str, dict[str, float | None]]:
@@ -85,19 +85,20 @@ def _trip(row: Mapping[str, float | None], one: str, other: str) -> str:
     if one == other or other not in row:
         return ""
     trip_ms = row[other]
-    return "cut off" if trip_ms is None else f"{trip_ms:.1f}"
+    return "disconnected" if trip_ms is None else f"{trip_ms:.1f}"
 
 
 def _certificate(node: str, ends: datetime, now: datetime) -> str:
     days = (ends - now).days
-    renew = ": make a new one by `quorate certs node`" if days < EXPIRES_SOON.days else ""
+    renew = ": renew it with `quorate certs node`" if days < EXPIRES_SOON.days else ""
     return f"the certificate of {node} is valid for {days} days{renew}"
 
 
 def _row(view: NodeView) -> list[str]:
     lanes = "\n".join(f"{lane.lane} {lane.running}/{lane.slots}+{lane.queued}" for lane in view.lanes)
     trips = "\n".join(
-        f"{peer.name} {'cut off' if not peer.connected else _milliseconds(peer.round_trip_ms)}" for peer in view.peers
+        f"{peer.name} {'disconnected' if not peer.connected else _milliseconds(peer.round_trip_ms)}"
+        for peer in view.peers
     )
     state = ("drained" if view.drain else "ready") if view.ready else "not ready"
     leader = "itself" if view.is_leader else view.leader or "none"

@@ -14,7 +14,7 @@ from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.dead import arguments
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import JsonOption, moment, one_sentence
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector, what_failed
 from quorate.cluster.outbox.outbox import Outbox
@@ -25,25 +25,34 @@ from quorate.executor.task import LogForm
 DatabaseOption = Annotated[
     str,
     typer.Option(
-        "--database", metavar="URL", envvar="DATABASE_URL", help="sqlite:///shop.db or postgresql://user@host/shop."
+        "--database",
+        metavar="URL",
+        envvar="DATABASE_URL",
+        help="URL of the application's database, such as sqlite:///shop.db or postgresql://user@host/shop.",
     ),
 ]
-TableOption = Annotated[str, typer.Option("--table", metavar="NAME", help="As in `Outbox(client, table=..)`.")]
-IdsArgument = Annotated[
-    list[str] | None, typer.Argument(metavar="[ID..]", help="As `list` shows them.", show_default=False)
+TableOption = Annotated[
+    str, typer.Option("--table", metavar="NAME", help="Name of the outbox table, as in `Outbox(client, table=...)`.")
 ]
-AllOption = Annotated[bool, typer.Option("--all", help="All that `list` shows.")]
+IdsArgument = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[ID...]", help="Outbox IDs, as shown by `quorate outbox list`.", show_default=False),
+]
+AllOption = Annotated[bool, typer.Option("--all", help="Select all refused tasks.")]
 
-outbox = typer.Typer(no_args_is_help=True, help="Tasks that applications submit in their database transactions.")
+outbox = typer.Typer(no_args_is_help=True, help="Relay and manage tasks in a transactional outbox table.")
 
 
 @outbox.command()
 @asks
 def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, log: LogOption = LogForm.TEXT) -> None:
-    """Submit what is committed to the outbox, until SIGTERM or Ctrl-C. Several relays do not hurt."""
+    """Run the relay, which submits committed outbox rows, until SIGTERM or Ctrl-C.
+
+    It is safe to run several relays on the same table.
+    """
     relay = Outbox(client, table=table).relay(connector(database))
     log_to_stderr(log)
-    echo(f"tasks in {table} are submitted")
+    echo(f"relaying tasks from {table}")
     relay.run()
 
 
@@ -52,7 +61,7 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
 def list_refused(
     client: Client, database: DatabaseOption, table: TableOption = TABLE, json_output: JsonOption = False
 ) -> None:
-    """Show tasks that the cluster refused, the oldest first."""
+    """List the outbox tasks that the cluster refused, oldest first."""
     with _connected(database, table) as connection:
         found = Outbox(client, table=table).refused(connection)
     if json_output:
@@ -62,7 +71,7 @@ def list_refused(
     for column in ("id", "key", "handler", "submitted", "next try", "error"):
         shown.add_column(column, no_wrap=column != "error")
     for one in found:
-        next_try = "when you say so" if one.try_ms is None else moment(one.try_ms)
+        next_try = "manual retry only" if one.try_ms is None else moment(one.try_ms)
         shown.add_row(one.id, str(one.task_key or ""), one.handler, moment(one.submitted_ms), next_try, str(one.error))
     print_table(shown)
 
@@ -76,13 +85,13 @@ def retry(
     all_of_them: AllOption = False,
     table: TableOption = TABLE,
 ) -> None:
-    """Let the relay submit refused tasks again."""
+    """Have the relay submit refused tasks again."""
     with _connected(database, table) as connection:
         of = Outbox(client, table=table)
         chosen = _chosen(of, connection, ids, all_of_them)
         of.retry(connection, chosen)
         connection.commit()
-    echo(f"{len(chosen)} are submitted again")
+    echo(f"{counted(len(chosen), 'task')} will be resubmitted")
 
 
 @outbox.command()
@@ -94,18 +103,18 @@ def discard(
     all_of_them: AllOption = False,
     table: TableOption = TABLE,
 ) -> None:
-    """Delete refused tasks: they never run."""
+    """Delete refused tasks from the outbox without running them."""
     with _connected(database, table) as connection:
         of = Outbox(client, table=table)
         chosen = _chosen(of, connection, ids, all_of_them)
         of.discard(connection, chosen)
         connection.commit()
-    echo(f"{len(chosen)} are discarded")
+    echo(f"{counted(len(chosen), 'task')} discarded")
 
 
 @outbox.command()
 def sql(table: TableOption = TABLE) -> None:
-    """Print the statement that creates the table, for your migrations."""
+    """Print the SQL statement that creates the outbox table, for use in a migration."""
     with one_sentence():
         echo(f"{OutboxTable(table).create};")
 
@@ -113,10 +122,10 @@ def sql(table: TableOption = TABLE) -> None:
 def _chosen(of: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:
     """Raises `Refused` when some are not there: a wrong ID must not pass for done."""
     if not ids and not all_of_them:
-        raise Refused("which tasks? Give IDs, as `quorate outbox list` shows them, or --all")
+        raise Refused("no tasks selected: give IDs from `quorate outbox list`, or --all")
     refused = [one.id for one in of.refused(connection)]
     if missing := sorted(set(ids or ()) - set(refused)):
-        raise Refused(f"no refused task {missing[0][:40]!r}: `quorate outbox list` shows them")
+        raise Refused(f"no refused task has the ID {missing[0][:40]!r}: see `quorate outbox list`")
     return ids or refused
 
 
@@ -129,4 +138,4 @@ def _connected(database: str, table: str) -> Generator[Any, None, None]:
     except Exception as error:
         if not any(each.__name__ == "Error" for each in type(error).__mro__):  # the root of a driver's errors (PEP 249)
             raise
-        raise Unavailable(f"the database gave no answer: {what_failed(error, table)}") from None
+        raise Unavailable(f"database error: {what_failed(error, table)}") from None

@@ -75,7 +75,7 @@ def one_sentence() -> Generator[None, None, None]:
     except QuorateError as error:
         raise ending(str(error), EXIT_FAILED) from None
     except KeyboardInterrupt:
-        raise ending("stopped by you", EXIT_FAILED) from None
+        raise ending("interrupted", EXIT_FAILED) from None
 
 
 def ending(sentence: str, code: int) -> typer.Exit:
@@ -91,7 +91,7 @@ def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEY
         raise SettingsError("--api and --dir were both given: use one")
     addresses = api or (api_addresses(directory) if directory else os.environ.get("QUORATE_API", ""))
     if not addresses:
-        raise SettingsError("which cluster? Give --api H:P[,H:P], --dir D, or set QUORATE_API")
+        raise SettingsError("no cluster given: use --api HOST:PORT or --dir DIRECTORY, or set QUORATE_API")
     return Client(addresses, keys_block=keys_block)
 
 

@@ -12,7 +12,10 @@ from quorate.cluster.client.client import Client
 
 @asks
 def output(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
-    """Show what a task wrote. The node that ran it keeps the newest in memory; exit 1 when nothing is kept."""
+    """Show what a task printed and logged.
+
+    The node that ran the task keeps recent output in memory. Exits with status 1 if no output is available.
+    """
     view = client.output(key)
     if json_output:
         print_json({"key": key, "node": None, "text": None} if view is None else asdict(view))
@@ -20,5 +23,5 @@ def output(client: Client, key: KeyArgument, json_output: JsonOption = False) ->
         echo(view.text, nl=not view.text.endswith("\n"))
     if view is None:
         raise ending(
-            f"nothing is kept of task {key}: it wrote nothing, has not ended, or it is too long ago", EXIT_FAILED
+            f"no output for task {key}: it wrote nothing, has not finished, or finished too long ago", EXIT_FAILED
         )

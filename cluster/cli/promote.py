@@ -8,7 +8,7 @@ import typer
 
 from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.votes import refuse_promotion
 from quorate.cluster.values.errors import Refused
@@ -19,14 +19,19 @@ CHANGE_S = 30.0  # of each vote
 @asks
 def promote(
     client: Client,
-    nodes: Annotated[list[str], typer.Argument(metavar="HOST:PORT..", help="The --listen of each.")],
+    nodes: Annotated[
+        list[str], typer.Argument(metavar="HOST:PORT...", help="The --listen address of each node to promote.")
+    ],
     instead_of: Annotated[
-        str, typer.Option("--instead-of", metavar="HOST:PORT", help="Who loses its vote for it, running or not.")
+        str, typer.Option("--instead-of", metavar="HOST:PORT", help="A voter to replace, whether or not it is running.")
     ] = "",
     timeout_s: TimeoutOption = CHANGE_S,
     json_output: JsonOption = False,
 ) -> None:
-    """Give votes to nodes that work without one. The number of votes stays odd, and is seven at most."""
+    """Promote non-voting nodes to voters.
+
+    The resulting number of voters must be odd, and at most seven.
+    """
     members = client.members()
     group = sorted(one.node for one in members if not one.without_vote)
     if why := refuse_promotion(group, nodes, instead_of):
@@ -39,4 +44,4 @@ def promote(
     if json_output:
         print_json({"group": group})
     else:
-        echo(f"{len(group)} nodes vote: {', '.join(group)}")
+        echo(f"{counted(len(group), 'voter')}: {', '.join(group)}")

@@ -10,6 +10,9 @@ from quorate.cluster.client.client import Client
 
 @asks
 def result(client: Client, key: KeyArgument, timeout_s: TimeoutOption = 60.0, json_output: JsonOption = False) -> None:
-    """Wait for a task and print its value as JSON. Exit 1 when it is dead, 3 when the time is over."""
+    """Wait for a task and print its return value as JSON.
+
+    Exits with status 1 if the task failed permanently, or 3 on timeout.
+    """
     value = client.result(key, timeout_s)
     print_json({"key": key, "result": value} if json_output else value)

@@ -29,8 +29,8 @@ def roll(
         typer.Option(
             "--with",
             metavar="COMMAND",
-            help="Restarts one node, as 'ssh {host} systemctl restart quorate' or 'kubectl delete pod {name}'. "
-            "Not needed with --dir.",
+            help="Command that restarts one node, such as 'ssh {host} systemctl restart quorate' or 'kubectl "
+            "delete pod {name}'. Not needed with --dir.",
             show_default=False,
         ),
     ] = "",
@@ -40,7 +40,10 @@ def roll(
     api: ApiOption = None,
     directory: DirOption = None,
 ) -> None:
-    """Restart all nodes one by one, the leader last. The next one follows when all are ready again."""
+    """Restart all nodes one at a time, for a rolling upgrade.
+
+    The leader is restarted last. Each restart waits until all nodes are ready again.
+    """
     with one_sentence(), client_for(api, directory) as client:
         if command:
             restart = _by_command(command)
@@ -48,13 +51,13 @@ def roll(
             restart = _local(directory, node_s)
         else:
             raise SettingsError(
-                "how is a node restarted? Give --with COMMAND, where {name} and {host} stand for the node"
+                "no restart command: give --with COMMAND, in which {name} and {host} are replaced for each node"
             )
         rolling = Rolling(client, restart, node_s)
         while (node := rolling.next()) is not None:
-            echo(f"{node.name} starts again ...")
+            echo(f"restarting {node.name} ...")
             rolling.restart(node)
-        echo("all nodes have started again")
+        echo("all nodes were restarted")
 
 
 class Rolling:
@@ -75,7 +78,7 @@ class Rolling:
         while node.session in [one.session for one in self._client.nodes() if one.peer == node.peer]:
             if time.monotonic() >= deadline:
                 raise Unavailable(
-                    f"{node.name} did not end within {self._node_s:g} s: the others were left as they are"
+                    f"{node.name} did not stop within {self._node_s:g} s; the remaining nodes were not restarted"
                 )
             time.sleep(LOOK_S)
 
@@ -89,7 +92,7 @@ class Rolling:
                 return nodes
             if time.monotonic() >= deadline:
                 raise Unavailable(
-                    f"{', '.join(missing)} not ready, or not in --api: another restart could cost the majority"
+                    f"{', '.join(missing)} not ready, or not listed in --api: restarting another node could lose the quorum"
                 )
             time.sleep(LOOK_S)
 
@@ -103,7 +106,9 @@ def _by_command(command: str) -> Callable[[NodeView], None]:
         except OSError as error:
             raise SettingsError(f"--with: {words[0]} cannot be started: {error.strerror}") from None
         if ended.returncode:
-            raise Refused(f"{shlex.join(words)} ended with {ended.returncode}: the other nodes were left as they are")
+            raise Refused(
+                f"{shlex.join(words)} exited with status {ended.returncode}; the remaining nodes were not restarted"
+            )
 
     return restart
 

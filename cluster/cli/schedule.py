@@ -22,14 +22,14 @@ from quorate.cluster.values.timing import read_moment
 from quorate.cluster.values.views import ScheduleView
 from quorate.executor import Guarantee, decode_arguments
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", show_default=False)]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the schedule.", show_default=False)]
 SKIPPED = {
-    "misfire": "nobody could fire them in time",
-    "overlap": "the last run was not over",
-    "full": "too many wait already",
+    "misfire": "the cluster could not fire them in time",
+    "overlap": "the previous run had not finished",
+    "full": "too many firings were already pending",
 }
 
-schedule = typer.Typer(no_args_is_help=True, help="Tasks that come again: each fire time is one task, whoever leads.")
+schedule = typer.Typer(no_args_is_help=True, help="Manage periodic tasks: cron, interval and one-time schedules.")
 
 
 @schedule.command("add")
@@ -37,8 +37,10 @@ schedule = typer.Typer(no_args_is_help=True, help="Tasks that come again: each f
 def add_schedule(
     client: Client,
     name: NameArgument,
-    handler: Annotated[str, typer.Argument(metavar="HANDLER", show_default=False)],
-    cron: Annotated[str, typer.Option(metavar="'M H D M W'", help="Cron expression of five fields, or @daily ..")] = "",
+    handler: Annotated[str, typer.Argument(metavar="HANDLER", help="Name of the handler to run.", show_default=False)],
+    cron: Annotated[
+        str, typer.Option(metavar="'M H D M W'", help="Cron expression with five fields, or an alias such as @daily.")
+    ] = "",
     every_s: Annotated[
         float, duration_option("--every", "Fire at a fixed interval, such as 30s, 15m, 6h or 2d.", show_default=False)
     ] = 0.0,
@@ -52,12 +54,20 @@ def add_schedule(
     zone: Annotated[
         str, typer.Option(help="IANA time zone for --cron and --at, such as Europe/Berlin. Default for --cron: UTC.")
     ] = "",
-    args: Annotated[str, typer.Option("--args", help="JSON list or object.")] = "[]",
+    args: Annotated[
+        str, typer.Option("--args", help="Arguments for the handler: a JSON list (positional) or object (keyword).")
+    ] = "[]",
     misfire: Annotated[
-        Misfire, typer.Option(help="Fire times missed by over a minute: run none, the newest, or all of them.")
+        Misfire,
+        typer.Option(
+            help="What to do with firings missed by more than a minute: skip them, run only the latest (once), or run all."
+        ),
     ] = Misfire.ONCE,
     overlap: Annotated[
-        Overlap, typer.Option(help="The last run is not over: run beside it, skip, or wait for it.")
+        Overlap,
+        typer.Option(
+            help="What to do if the previous run has not finished: allow both to run, skip this firing, or queue it."
+        ),
     ] = Overlap.ALLOW,
     jitter_s: Annotated[
         float, duration_option("--jitter", "Delay each firing by a random time up to this long.")
@@ -66,18 +76,25 @@ def add_schedule(
         float, duration_option("--expires", "Drop a task that has not started this long after it was due. 0: never.")
     ] = 0.0,
     time_argument: Annotated[
-        str, typer.Option(metavar="ARGUMENT", help="The handler is given the fire time under this name.")
+        str, typer.Option(metavar="ARGUMENT", help="Pass the scheduled time to the handler as this keyword argument.")
     ] = "",
-    kind: Annotated[str, typer.Option(help="As of `quorate submit`.")] = "",
-    priority: Annotated[str, typer.Option(help="high, normal or low.")] = "normal",
+    kind: Annotated[str, typer.Option(help="The kind of each task, as for `quorate submit`.")] = "",
+    priority: Annotated[str, typer.Option(help="Priority of each task: high, normal or low.")] = "normal",
     guarantee: Annotated[
-        Guarantee | None, typer.Option(help="As of `quorate submit`.", show_default="the handler's")
+        Guarantee | None,
+        typer.Option(help="Delivery guarantee of each task, as for `quorate submit`.", show_default="the handler's"),
     ] = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Take the place of one with other content.")] = False,
+    replace: Annotated[
+        bool,
+        typer.Option("--replace", help="Replace an existing schedule that has the same name but different settings."),
+    ] = False,
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Add a schedule. The same one again changes nothing."""
+    """Add a schedule. Each firing creates exactly one task, even across leader changes.
+
+    Give one of --cron, --every and --at. Adding an identical schedule again changes nothing.
+    """
     is_new = client.schedules.add(
         name,
         handler,
@@ -104,25 +121,25 @@ def add_schedule(
         print_json({"name": name, "is_new": is_new, "next": _next(views[0]) if views else None})
         return
     coming = f", next at {_next(views[0])}" if views else ""
-    echo(f"{name} is scheduled{coming}" if is_new else f"{name} was there already{coming}")
+    echo(f"{name} is scheduled{coming}" if is_new else f"{name} already exists{coming}")
 
 
 @schedule.command("list")
 @asks
 def list_schedules(client: Client, json_output: JsonOption = False) -> None:
-    """Show all schedules, and when each is next due."""
+    """List all schedules and their next fire times."""
     views = client.schedules.list(coming=1)
     if json_output:
         print_json([_plain(view) for view in views])
         return
     if not views:
-        echo("nothing is scheduled")
+        echo("no schedules")
         return
     table = Table()
     for column in ("name", "handler", "when", "next", "fired", "last"):
         table.add_column(column, no_wrap=True)
     for view in views:
-        last = f"{moment(view.last_ms)} as {view.last_key}" if view.last_key else ""
+        last = f"{moment(view.last_ms)} (task {view.last_key})" if view.last_key else ""
         table.add_row(view.name, view.handler, _when(view), _next(view), str(view.fired), last)
     print_table(table)
 
@@ -130,7 +147,7 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
 @schedule.command()
 @asks
 def show(client: Client, name: NameArgument, json_output: JsonOption = False) -> None:
-    """Show all of one schedule."""
+    """Show a schedule's settings, last firing and next fire times."""
     view = _one(client, name, COMING)
     if json_output:
         print_json(_plain(view))
@@ -141,16 +158,16 @@ def show(client: Client, name: NameArgument, json_output: JsonOption = False) ->
         ("when", _when(view)),
         ("jitter", seconds(view.jitter_ms / 1000) if view.jitter_ms else ""),
         ("expires after", seconds(view.expires_ms / 1000) if view.expires_ms else ""),
-        ("missed times", view.misfire),
+        ("misfire", view.misfire),
         ("overlap", view.overlap),
         ("kind", view.kind),
         ("priority", view.priority),
         ("guarantee", view.guarantee),
-        ("fire time as", view.time_argument),
+        ("time argument", view.time_argument),
         ("changed", f"{moment(view.changed_ms)} by {view.who}"),
-        ("fired", f"{view.fired}, {view.waiting} of them are not stored yet" if view.waiting else view.fired),
-        ("last", f"{moment(view.last_ms)} as task {view.last_key}" if view.last_key else ""),
-        ("skipped last", _skipped(view)),
+        ("fired", f"{view.fired} ({view.waiting} not yet stored in Kafka)" if view.waiting else view.fired),
+        ("last", f"{moment(view.last_ms)} (task {view.last_key})" if view.last_key else ""),
+        ("last skipped", _skipped(view)),
         ("next", "\n".join(view.coming) or _next(view)),
     ]
     table = Table(title=view.name, show_header=False)
@@ -165,10 +182,10 @@ def show(client: Client, name: NameArgument, json_output: JsonOption = False) ->
 def next_times(
     client: Client,
     name: NameArgument,
-    count: Annotated[int, typer.Option("--count", "-n", min=1, max=1000)] = 10,
+    count: Annotated[int, typer.Option("--count", "-n", min=1, max=1000, help="Number of fire times to print.")] = 10,
     json_output: JsonOption = False,
 ) -> None:
-    """Print the coming fire times, in the schedule's zone."""
+    """Print a schedule's next fire times, in its time zone."""
     view = _one(client, name, count)
     if json_output:
         print_json(view.coming)
@@ -181,7 +198,10 @@ def next_times(
 @schedule.command()
 @asks
 def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
-    """Fire no more. What falls into the pause is dropped; what is to run once waits."""
+    """Pause a schedule.
+
+    Firings that are due during the pause are skipped. A one-time schedule fires when it is resumed.
+    """
     client.schedules.pause(name, who=who)
     echo(f"{name} is paused until `quorate schedule resume {name}`")
 
@@ -189,15 +209,15 @@ def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 @schedule.command()
 @asks
 def resume(client: Client, name: NameArgument, who: WhoOption = None) -> None:
-    """Fire again what was paused."""
+    """Resume a paused schedule."""
     client.schedules.resume(name, who=who)
-    echo(f"{name} is fired again")
+    echo(f"{name} is resumed")
 
 
 @schedule.command()
 @asks_with(keys_block=1)
 def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
-    """Run it now, beside its fire times; prints the key of the task."""
+    """Run a schedule's task now, in addition to its regular firings, and print the task's key."""
     key = client.schedules.run(name, who=who).key
     if json_output:
         print_json({"key": key, "name": name})
@@ -208,7 +228,7 @@ def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: 
 @schedule.command()
 @asks
 def remove(client: Client, name: NameArgument, who: WhoOption = None) -> None:
-    """Remove a schedule. Tasks that it has stored already run."""
+    """Remove a schedule. Tasks that it has already created still run."""
     client.schedules.remove(name, who=who)
     echo(f"{name} is removed")
 
@@ -216,7 +236,7 @@ def remove(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 def _one(client: Client, name: str, coming: int) -> ScheduleView:
     views = client.schedules.list(name, coming=coming)
     if not views:
-        raise Refused(f"there is no schedule {name!r}: `quorate schedule list` shows all")
+        raise Refused(f"there is no schedule {name!r}: see `quorate schedule list`")
     return views[0]
 
 

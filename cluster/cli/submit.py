@@ -42,7 +42,9 @@ from quorate.executor import Guarantee
 
 def submit(
     name: HandlerArgument = None,
-    args: Annotated[str, typer.Option("--args", help="JSON list or object.")] = "[]",
+    args: Annotated[
+        str, typer.Option("--args", help="Arguments for the handler: a JSON list (positional) or object (keyword).")
+    ] = "[]",
     kind: Annotated[str, typer.Option(help=help_of(NewTask, "kind"))] = "",
     unique: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "unique"))] = "",
     unique_for_s: Annotated[float, duration_option("--unique-for", help_of(NewTask, "unique_for_s"))] = UNIQUE_FOR_S,
@@ -55,13 +57,28 @@ def submit(
     expires_s: Annotated[float, duration_option("--expires", help_of(NewTask, "expires_s"))] = 0.0,
     priority: Annotated[str, typer.Option(help=help_of(NewTask, "priority"))] = "normal",
     tenant: Annotated[str, typer.Option(metavar="NAME", help=help_of(NewTask, "tenant"))] = "",
-    key: Annotated[int, typer.Option(min=0, help="Of a submit that was not answered: it is the same task.")] = 0,
-    file: Annotated[Path | None, typer.Option(help="Tasks, one JSON object a line.")] = None,
+    key: Annotated[
+        int,
+        typer.Option(
+            min=0, help="Key of an earlier submit that got no answer. Reusing the key cannot create a second task."
+        ),
+    ] = 0,
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            help="File of tasks, as JSON Lines (one object per line) or a JSON array. Run the same command again to "
+            "resume after an interruption."
+        ),
+    ] = None,
     api: ApiOption = None,
     directory: DirOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Submit tasks; returns when the broker has them."""
+    """Submit a task and print its key, or submit a file of tasks.
+
+    Returns when Kafka has stored the tasks. If the --unique value is taken, prints the existing task's key and
+    reports the duplicate on stderr.
+    """
     with one_sentence():
         if file is not None:
             _refuse_beside_file(
@@ -86,7 +103,7 @@ def submit(
             _report(totals, tasks, json_output=json_output)
             return
         if name is None:
-            raise SettingsError("submit what? Give the handler's NAME, or --file tasks.jsonl")
+            raise SettingsError("nothing to submit: give the handler's NAME, or --file tasks.jsonl")
         task = new_task(
             name,
             parse_arguments(args),
@@ -119,7 +136,7 @@ def submit(
 def _refuse_beside_file(options: Mapping[str, object]) -> None:
     for option, given in options.items():
         if given:
-            raise SettingsError(f"{option} and --file were both given: put it into the file")
+            raise SettingsError(f"{option} and --file were both given: set the option on each task in the file")
 
 
 def _submit_file(client: Client, tasks: TaskFile) -> Totals:

@@ -57,7 +57,9 @@ def submitted_keys(path: Path) -> list[int]:
         drawn = [record for record in map(json.loads, lines) if "drawn" in record]
         return [key for record in sorted(drawn, key=lambda one: one["drawn"]) for key in record["keys"]]
     except FileNotFoundError:
-        raise SettingsError(f"{state_path} is not there: nothing of {path} was submitted from here") from None
+        raise SettingsError(
+            f"{state_path} does not exist, so there is no record of tasks submitted from {path}"
+        ) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise SettingsError(f"{state_path} cannot be read: {error}") from None
 
@@ -177,8 +179,8 @@ class TaskFile:
             records: list[dict[str, Any]] = [json.loads(line) for line in lines]
             if not records or records[0]["digest"] != self._digest:
                 raise Refused(
-                    f"{self.state_path} belongs to other content or another handler: delete it to submit all anew, "
-                    "also what was submitted before"
+                    f"{self.state_path} was written for different file contents or another handler: delete it to submit "
+                    "the whole file again, including tasks that were already submitted"
                 )
             for record in records[1:]:
                 if "drawn" in record:
@@ -187,7 +189,9 @@ class TaskFile:
                     self._acknowledged.add(record["acknowledged"])
                     self._refused += [(number, error) for number, error in record.get("refused", ())]
         except (ValueError, KeyError, TypeError) as error:
-            raise SettingsError(f"{self.state_path} is damaged ({error}): delete it to submit all anew") from None
+            raise SettingsError(
+                f"{self.state_path} is damaged ({error}): delete it to submit the whole file again"
+            ) from None
         if torn:
             kept = "".join(line + "\n" for line in lines)
             self.state_path.write_text(kept, encoding="utf-8")

@@ -27,21 +27,50 @@ def tasks(
     client: Client,
     keys: Annotated[
         list[int] | None,
-        typer.Argument(min=1, max=2**63 - 1, metavar="[KEY..]", help="Only these.", show_default=False),
+        typer.Argument(
+            min=1, max=2**63 - 1, metavar="[KEY...]", help="Only runs of the tasks with these keys.", show_default=False
+        ),
     ] = None,
     handler: HandlerOption = "",
-    state: Annotated[str, typer.Option("--state", metavar="|".join(RunState), help="Failed: it runs again.")] = "",
-    error: Annotated[str, typer.Option("--error", metavar="TEXT", help="A part of the error's text.")] = "",
-    since: Annotated[
-        str, typer.Option("--since", metavar="AGO|TIME", help="Ended since: 90s, 15m, 2h, 3d, or 2026-01-31T12:00.")
+    state: Annotated[
+        str,
+        typer.Option(
+            "--state",
+            metavar="|".join(RunState),
+            help="Only runs that ended in this state. A failed run is one that is retried.",
+        ),
     ] = "",
-    until: Annotated[str, typer.Option("--until", metavar="AGO|TIME", help="Ended before.")] = "",
-    node: Annotated[str, typer.Option("--node", metavar="NAME", help="Only what ended there.")] = "",
-    limit: Annotated[int, typer.Option(min=1, max=100_000, help="The newest so many.")] = 50,
-    after: Annotated[str, typer.Option("--after", metavar="CURSOR", help="Go on where a list before has ended.")] = "",
+    error: Annotated[
+        str, typer.Option("--error", metavar="TEXT", help="Only runs whose error contains this text.")
+    ] = "",
+    since: Annotated[
+        str,
+        typer.Option(
+            "--since",
+            metavar="AGO|TIME",
+            help="Only runs that ended since this time: 90s, 15m, 2h or 3d ago, or 2026-01-31T12:00 (local time).",
+        ),
+    ] = "",
+    until: Annotated[
+        str,
+        typer.Option(
+            "--until", metavar="AGO|TIME", help="Only runs that ended before this time, in the same format as --since."
+        ),
+    ] = "",
+    node: Annotated[str, typer.Option("--node", metavar="NAME", help="Only runs on this node.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of runs, newest first.")] = 50,
+    after: Annotated[
+        str,
+        typer.Option(
+            "--after", metavar="CURSOR", help="Continue from the cursor printed at the end of the previous page."
+        ),
+    ] = "",
     json_output: JsonOption = False,
 ) -> None:
-    """Show the runs that ended lately, the newest first. Those that wait or run now: `quorate lanes`, and `quorate status KEY`."""
+    """List recently finished runs, newest first.
+
+    For queued and running tasks, use `quorate lanes` or `quorate status KEY`.
+    """
     chosen = TaskFilter(
         keys=tuple(keys or ()),
         handler=handler,
@@ -68,10 +97,10 @@ def tasks(
 
 def runs_table(runs: list[RunView]) -> Table:
     table = Table()
-    for column in ("key", "handler", "state", "ended", "ran", "attempt", "node", "error"):
+    for column in ("key", "handler", "state", "ended", "duration", "attempt", "node", "error"):
         table.add_column(column, no_wrap=column != "error")
     for one in runs:
-        again = f" (again {moment(one.again_ms)})" if one.again_ms else ""
+        again = f" (retry at {moment(one.again_ms)})" if one.again_ms else ""
         table.add_row(
             str(one.key),
             f"{one.handler} {one.kind}".strip(),
@@ -89,8 +118,8 @@ def _newest(client: Client, chosen: TaskFilter, after: str, limit: int) -> tuple
     """And the last page; what was left out is that of all."""
     found: list[RunView] = []
     left_out = 0
-    with Progress(TextColumn("looking"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
-        bar = progress.add_task("looking", total=None)
+    with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
+        bar = progress.add_task("searching", total=None)
         while True:
             page = next(client.history(chosen, cursor=after, limit=limit - len(found)))
             found += page.runs
@@ -103,10 +132,14 @@ def _newest(client: Client, chosen: TaskFilter, after: str, limit: int) -> tuple
 def _footer(count: int, last: HistoryPage) -> str:
     runs = f"{count} runs" if count != 1 else "1 run"
     lines = [
-        f"{runs}, looked back to {moment(last.back_to_ms)}" if last.back_to_ms else f"{runs}: nothing has ended yet"
+        f"{runs}, searched back to {moment(last.back_to_ms)}"
+        if last.back_to_ms
+        else f"{runs}: no task has finished yet"
     ]
     if last.left_out:
-        lines.append(f"{last.left_out} more succeeded in that time, in floods, and are not told one by one")
+        lines.append(
+            f"{last.left_out} more succeeded in this period, but were not recorded individually because of high volume"
+        )
     if last.cursor:
-        lines.append(f"older ones: the same with --after {last.cursor}")
+        lines.append(f"for older runs, repeat the command with --after {last.cursor}")
     return "\n".join(lines)

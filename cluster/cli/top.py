@@ -34,11 +34,16 @@ MEBIBYTE = 1 << 20
 def top(
     client: Client,
     every_s: Annotated[float, duration_option("--every", "Refresh interval, at least 0.2s.", least_s=0.2)] = 2.0,
-    looks: Annotated[int, typer.Option("--count", min=0, help="End after so many; 0: when you leave.")] = 0,
-    failures: Annotated[bool, typer.Option("--failures", help="Below, only runs that failed or died.")] = False,
+    looks: Annotated[
+        int, typer.Option("--count", min=0, help="Exit after this many refreshes. 0: run until you quit.")
+    ] = 0,
+    failures: Annotated[bool, typer.Option("--failures", help="List only runs that failed.")] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Show nodes, lanes and the newest runs, live. Leave with q or Ctrl-C. With --json each look is a line."""
+    """Show a live view of nodes, lanes and recent runs.
+
+    Press q or Ctrl-C to quit. With --json, prints one line per refresh.
+    """
     before = _look(client, failures)
     if json_output:
         for _ in range(looks) if looks else count():
@@ -74,16 +79,16 @@ def _look(client: Client, failures: bool) -> Look:
 
 
 def _picture(now: Activity, height: int) -> Group:
-    head = Text(f"{now.ended_per_s:.0f} tasks end a second, {now.failed_per_s:.0f} fail    {time.strftime('%H:%M:%S')}")
+    head = Text(f"{now.ended_per_s:.0f} finished/s, {now.failed_per_s:.0f} failed/s    {time.strftime('%H:%M:%S')}")
     room = max(3, height - LINES_OF_REST - len(now.nodes) - len(now.backlog) - len(now.needs))
     return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, room))
 
 
 def _nodes(now: Activity) -> Table:
-    table = _table("node", "state", "ended/s", "running/slots", "queued", "processes", "memory")
+    table = _table("node", "state", "finished/s", "running/slots", "queued", "processes", "memory")
     for one in now.nodes:
         table.add_row(
-            one.name + (" (leads)" if one.is_leader else ""),
+            one.name + (" (leader)" if one.is_leader else ""),
             one.state,
             f"{one.ended_per_s:.0f}",
             f"{one.running}/{one.slots}",
@@ -95,14 +100,14 @@ def _nodes(now: Activity) -> Table:
 
 
 def _backlog(now: Activity) -> Table:
-    table = _table("lane", "tasks not executed", "of work", "")
+    table = _table("lane", "unfinished tasks", "estimated work", "")
     for one in now.backlog:
         table.add_row(one.lane, str(one.tasks), seconds(one.seconds), "paused" if one.paused else "")
     return table
 
 
 def _runs(now: Activity, room: int) -> Table:
-    table = _table("ended", "key", "handler", "state", "ran", "node", "error")
+    table = _table("ended", "key", "handler", "state", "duration", "node", "error")
     for run in now.runs[:room]:
         ran = seconds(run.run_s) if run.run_s else ""
         handler = f"{run.handler} {run.kind}".rstrip()

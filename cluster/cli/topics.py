@@ -24,13 +24,13 @@ def topics(
         Path | None, typer.Option(envvar="QUORATE_KAFKA_CONFIG", help=help_of(NodeSettings, "kafka_config"))
     ] = None,
     prefix: Annotated[str, typer.Option(envvar="QUORATE_PREFIX", help=help_of(NodeSettings, "prefix"))] = "quorate",
-    nodes: Annotated[int, typer.Option(min=1, help="How many nodes the cluster has, or will have.")] = 3,
+    nodes: Annotated[int, typer.Option(min=1, help="Number of nodes that the cluster has or will have.")] = 3,
     as_commands: Annotated[
-        bool, typer.Option("--commands", help="Print what makes them right, for Kafka's own tools.")
+        bool, typer.Option("--commands", help="Print the Kafka CLI commands that create or correct the topics.")
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the topics in Kafka, and what they lack. Changes nothing."""
+    """Check that the cluster's Kafka topics exist and are configured correctly. Changes nothing."""
     from quorate.cluster.kafka.topic_survey import commands, survey  # the other commands start faster without Kafka
 
     with one_sentence():
@@ -44,13 +44,17 @@ def topics(
         print_json([asdict(one) for one in found])
         return
     wrong = sum(not one.is_good for one in found)
-    table = Table(title=f"{wrong} of {len(found)} topics to change: see --commands" if wrong else "all as needed")
-    for title in ("topic", "partitions", "copies"):
+    table = Table(
+        title=f"{wrong} of {len(found)} topics need changes: see --commands"
+        if wrong
+        else "all topics are configured correctly"
+    )
+    for title in ("topic", "partitions", "replicas"):
         table.add_column(title, no_wrap=True)
-    table.add_column("to change")
+    table.add_column("changes needed")
     for one in found:
         changes = [f"{one.to_have} partitions"] if one.has_few else []
         changes += [f"{name}={value}" for name, value in one.to_set.items()]
-        lacks = "is missing" if one.is_missing else one.unknown or ", ".join(changes)
+        lacks = "missing" if one.is_missing else one.unknown or ", ".join(changes)
         table.add_row(one.topic, str(one.partitions), str(one.copies), lacks)
     print_table(table)

@@ -11,7 +11,9 @@ from quorate.cluster.cli.outcome import JsonOption, WhoOption
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
-unique = typer.Typer(no_args_is_help=True, help="Free values of `unique=`.")
+unique = typer.Typer(
+    no_args_is_help=True, help="Release the idempotency keys (`unique` values) used for deduplication."
+)
 
 
 @unique.callback()
@@ -23,13 +25,18 @@ def _group() -> None:
 @asks
 def free(
     client: Client,
-    value: Annotated[str, typer.Argument(help="As it was given to the submit.", show_default=False)],
+    value: Annotated[
+        str, typer.Argument(help="The `unique` value that the task was submitted with.", show_default=False)
+    ],
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Let the next submit with VALUE be a new task. Refused while the task that has the value has not ended."""
+    """Release a unique value, so that the next submit with it creates a new task.
+
+    Refused while the task that holds the value is unfinished.
+    """
     key = client.free_unique(value, who=who)
     if json_output:
         print_json({"value": value, "key": key})
     else:
-        echo(f"{value!r} is free: it was of task {key}" if key else f"no task had {value!r}: it was free")
+        echo(f"{value!r} is released: it belonged to task {key}" if key else f"{value!r} was not in use")

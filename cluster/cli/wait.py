@@ -14,7 +14,10 @@ from quorate.cluster.values.task import TaskState
 
 @asks
 def wait(client: Client, keys: KeysArgument, timeout_s: TimeoutOption = 60.0, json_output: JsonOption = False) -> None:
-    """Wait until all are executed. Exit 1 when one is dead or cancelled, 3 when the time is over."""
+    """Wait for tasks to finish, and print their states.
+
+    Exits with status 1 if a task is dead, cancelled or expired, or 3 on timeout.
+    """
     client.wait(keys, timeout_s)
     statuses = client.statuses(keys)
     if json_output:

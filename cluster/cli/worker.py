@@ -22,41 +22,61 @@ LOOK_S = 0.2  # how soon a refusal is noticed; a signal is noticed at once
 
 
 def worker(
-    node: Annotated[str, typer.Option(envvar="QUORATE_NODE", help="H:P, the node's --workers-listen.")],
+    node: Annotated[
+        str,
+        typer.Option(envvar="QUORATE_NODE", help="HOST:PORT of the node to work for (its --workers-listen address)."),
+    ],
     handlers: Annotated[
         str,
         typer.Option(
-            envvar="QUORATE_HANDLERS", help="Modules that declare handlers: M[,M]; installed, or in this directory."
+            envvar="QUORATE_HANDLERS",
+            help="Comma-separated Python modules that declare handlers. They must be installed or in the working directory.",
         ),
     ],
     slots: Annotated[
         int | None,
-        typer.Option(envvar="QUORATE_SLOTS", help="Tasks that run at once. Default: two a core.", show_default=False),
+        typer.Option(
+            envvar="QUORATE_SLOTS",
+            help="Maximum number of concurrent tasks. Default: two per CPU core.",
+            show_default=False,
+        ),
     ] = None,
     name: Annotated[
-        str | None, typer.Option(envvar="QUORATE_NAME", help="For people; default: host and process.")
+        str | None,
+        typer.Option(
+            envvar="QUORATE_NAME", help="Name of this worker in logs and commands. Default: host name and process ID."
+        ),
     ] = None,
     token_file: Annotated[
         Path | None,
         typer.Option(
             envvar="QUORATE_WORKERS_TOKEN_FILE",
-            help="File with the token that the node wants to see; or set QUORATE_WORKERS_TOKEN.",
+            help="File with the token that authenticates this worker to the node. Or set QUORATE_WORKERS_TOKEN.",
         ),
     ] = None,
     ca: Annotated[
         Path | None,
-        typer.Option(envvar="QUORATE_WORKERS_CA", help="ca.crt of the cluster: speak TLS, and check the node."),
+        typer.Option(
+            envvar="QUORATE_WORKERS_CA", help="The cluster's ca.crt. Enables TLS and verifies the node's certificate."
+        ),
     ] = None,
     certificate: Annotated[
-        Path | None, typer.Option(envvar="QUORATE_WORKERS_CERTIFICATE", help="The worker's own, by the same authority.")
+        Path | None,
+        typer.Option(
+            envvar="QUORATE_WORKERS_CERTIFICATE",
+            help="This worker's certificate, as created by `quorate certs worker`.",
+        ),
     ] = None,
-    key: Annotated[Path | None, typer.Option(envvar="QUORATE_WORKERS_KEY", help="Its private key.")] = None,
+    key: Annotated[
+        Path | None, typer.Option(envvar="QUORATE_WORKERS_KEY", help="The private key for --certificate.")
+    ] = None,
     insecure: Annotated[
-        bool, typer.Option("--insecure", help="Send the token in plain, where the node has no certificates.")
+        bool,
+        typer.Option("--insecure", help="Allow sending the token unencrypted, to a node that has no certificates."),
     ] = False,
     log: LogOption = LogForm.TEXT,
 ) -> None:
-    """Run handlers for a node, from here."""
+    """Run a remote worker that executes Python handlers for a node, until SIGTERM or Ctrl-C."""
     from quorate.executor.rpc import Access, RemoteWorker, read_token  # here: the other commands start faster without
 
     look_here_too()

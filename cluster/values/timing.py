@@ -32,8 +32,8 @@ def wall_ms(at: datetime) -> int:
         raise Refused(f"at={at!r}: give a datetime with its time zone")
     if at.utcoffset() is None:
         raise Refused(
-            f"at={at.isoformat()} has no time zone, so nobody can say when that is: "
-            'give one, as in datetime(2027, 1, 31, 9, tzinfo=ZoneInfo("Europe/Berlin"))'
+            f"at={at.isoformat()} has no time zone: "
+            'add one, as in datetime(2027, 1, 31, 9, tzinfo=ZoneInfo("Europe/Berlin"))'
         )
     if at < _EPOCH:
         raise Refused(f"at={at.isoformat()} is before 1970")
@@ -95,7 +95,7 @@ def times_of(task: NewTask, now_ms: float) -> Times:
     if not task.expires_s:
         return Times(hour_ms)
     if not 0 < task.expires_s <= DUE_MAX_S:
-        raise Refused(f"expires_s {task.expires_s:g}: use more than 0, and {DUE_MAX_S:g} s at most")
+        raise Refused(f"expires_s {task.expires_s:g}: use more than 0 and at most {DUE_MAX_S:g} s")
     return Times(hour_ms, int(max(hour_ms or 0, now_ms) + task.expires_s * 1000))
 
 

@@ -55,8 +55,8 @@ def test_under_load(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
             assert runs == dict.fromkeys(keys, 1)
             refused = roll("--api", apis, "--with", "false {name}")
             assert refused.returncode == 2
-            assert "the other nodes were left as they are" in refused.stderr
-            assert "Give --with COMMAND" in roll("--api", apis).stderr
+            assert "the remaining nodes were not restarted" in refused.stderr
+            assert "give --with COMMAND" in roll("--api", apis).stderr
     finally:
         is_over.set()
         cluster.down()

@@ -27,7 +27,7 @@ def checked(schedule: Schedule) -> Schedule:
         overlap=schedule.overlap or Overlap.ALLOW.value,
     )
     if not 0 < len(name) <= NAME_CHARACTERS_MAX or not name.isprintable():
-        raise Refused(f"a schedule's name has 1 to {NAME_CHARACTERS_MAX} printable characters")
+        raise Refused(f"a schedule's name must have 1 to {NAME_CHARACTERS_MAX} printable characters")
     given = [schedule.cron != "", schedule.every_ms != 0, schedule.at_ms != 0]
     if sum(given) != 1:
         raise Refused(f"schedule {name!r}: give one of cron, every and at")
@@ -36,9 +36,9 @@ def checked(schedule: Schedule) -> Schedule:
     if not 0 <= schedule.at_ms <= TIME_MS_MAX:
         raise Refused(f"schedule {name!r}: the time to run at is before 1970 or after the year 9000")
     if not 0 <= schedule.jitter_ms <= JITTER_MS_MAX:
-        raise Refused(f"schedule {name!r}: jitter is 0 to {JITTER_MS_MAX // 1000} s")
+        raise Refused(f"schedule {name!r}: jitter must be 0 to {JITTER_MS_MAX // 1000} s")
     if not 0 <= schedule.expires_ms <= EVERY_MS[1]:
-        raise Refused(f"schedule {name!r}: what has not begun expires after 366 days at most")
+        raise Refused(f"schedule {name!r}: expires must be 0 to 366 days")
     if schedule.every_ms and schedule.jitter_ms >= schedule.every_ms:
         raise Refused(f"schedule {name!r}: its jitter must be shorter than its interval")
     for what, value, known in (

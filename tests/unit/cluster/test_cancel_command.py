@@ -94,17 +94,17 @@ def test_when_the_time_is_over_the_last_word_is_told(node: MemoryNode, address: 
         (Cancellation(key=7, state=CancelState.CANCELLED), "7 cancelled", 0),
         (
             Cancellation(key=7, state=CancelState.CANCELLED, node="n1"),
-            "7 cancelled: it had begun on n1 and was interrupted, part of its effect may be there",
+            "7 cancelled: it was interrupted on n1 and may have had part of its effect",
             0,
         ),
         (
             Cancellation(key=7, state=CancelState.CANCELLED, attempt=2),
-            "7 cancelled: it had been tried, 2 times at most",
+            "7 cancelled: it had been attempted up to 2 times",
             0,
         ),
         (
             Cancellation(key=7, state=CancelState.RUNNING, node="n1"),
-            "7 running on n1: told to stop; `quorate wait 7` tells when it is over, --kill ends it by force",
+            "7 running on n1: asked to stop; wait for it with `quorate wait 7`, or force it with --kill",
             1,
         ),
         (Cancellation(key=7, state=CancelState.TOO_LATE, why="it is done"), "7 too late: it is done", 1),
@@ -132,10 +132,10 @@ def test_all_tasks_of_a_file_are_cancelled_and_counted(node: MemoryNode, address
 @pytest.mark.parametrize("words", [(), ("7", "--file", "tasks.jsonl")])
 def test_either_keys_or_a_file_is_named(words: tuple[str, ...], address: str) -> None:
     code, _, why = quorate(address, *words)
-    assert (code, why) == (2, "quorate: cancel what? Give KEY.. or --file tasks.jsonl\n")
+    assert (code, why) == (2, "quorate: nothing to cancel: give either task keys or --file tasks.jsonl\n")
 
 
 def test_a_file_of_which_nothing_was_submitted_is_said_so(address: str, tmp_path: Path) -> None:
     code, _, why = quorate(address, "--file", str(tmp_path / "tasks.jsonl"))
     assert code == 2
-    assert "is not there: nothing of" in why
+    assert "does not exist, so there is no record of tasks" in why

@@ -76,9 +76,9 @@ def test_a_run_can_have_some_faults_only() -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--task", "mail"], "--handlers and --task go together"),
-        (["--keep", "."], "is not empty: name a new folder"),
-        (["--brokers", "2"], "give 1, or 3 and more"),
+        (["--task", "mail"], "--task needs --handlers"),
+        (["--keep", "."], "is not empty: give a new directory"),
+        (["--brokers", "2"], "give 1, or at least 3"),
         (["--faults", "pause,meteor"], "no fault has 'meteor' in its name; there are: kill a node, "),
     ],
 )

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+from typer.main import get_command
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
@@ -107,7 +110,7 @@ def test_a_journal_of_other_content_is_refused(tmp_path: Path) -> None:
     with TaskFile(path):
         pass
     path.write_text('{"handler": "y"}\n')
-    with pytest.raises(Refused, match="other content"):
+    with pytest.raises(Refused, match="different file contents"):
         TaskFile(path)
 
 
@@ -133,3 +136,18 @@ def test_a_damaged_cluster_file_is_a_clear_error(content: str, tmp_path: Path) -
     (tmp_path / "cluster.json").write_text(content)
     with pytest.raises(SettingsError, match=r"cluster\.json"):
         LocalCluster.attach(tmp_path)
+
+
+def commands_below(group: Any) -> Iterator[Any]:
+    for command in getattr(group, "commands", {}).values():
+        yield command
+        yield from commands_below(command)
+
+
+def test_the_help_says_what_quorate_is_and_describes_every_command_and_parameter() -> None:
+    root: Any = get_command(app)
+    assert root.help.startswith("Quorate is a task queue")
+    assert all(command.rich_help_panel for command in root.commands.values())
+    for command in commands_below(root):
+        assert command.help.endswith("."), command.name
+        assert [one.name for one in command.params if not one.help] == [], command.name

@@ -66,7 +66,7 @@ def run(*words: str) -> tuple[int, str, str]:
 
 def test_members_are_listed_added_and_removed(api: str, group: MemoryGroup) -> None:
     assert run("member", "list", "--api", api) == (0, "a:1  leader\nb:1  not connected\n", "")
-    assert run("member", "add", "c:1", "--api", api)[:2] == (0, "c:1 belongs to the group: a:1, b:1, c:1\n")
+    assert run("member", "add", "c:1", "--api", api)[:2] == (0, "c:1 was added; the voters are a:1, b:1, c:1\n")
     code, said, _ = run("member", "remove", "b:1", "--api", api, "--json")
     assert (code, json.loads(said)) == (0, {"group": ["a:1", "c:1"]})
     assert group.nodes == ["a:1", "c:1"]
@@ -78,7 +78,7 @@ def test_members_are_listed_added_and_removed(api: str, group: MemoryGroup) -> N
 
 
 def test_votes_are_given_so_that_their_number_is_odd(api: str, group: MemoryGroup) -> None:
-    assert run("member", "promote", "c:1", "--api", api) == (0, "3 nodes vote: a:1, b:1, c:1\n", "")
+    assert run("member", "promote", "c:1", "--api", api) == (0, "3 voters: a:1, b:1, c:1\n", "")
     code, _, said = run("member", "promote", "d:1", "--api", api)
     assert code == 2
     assert "4 votes bear the loss of no more nodes than 3" in said
@@ -123,7 +123,7 @@ def test_certificates_are_made_and_never_overwritten_unasked(tmp_path: Path) -> 
     # When
     code, said, _ = run("certs", "ca", "--dir", str(tmp_path))
     assert code == 0
-    assert "keep" in said
+    assert "do not copy" in said
     code, said, _ = run("certs", "node", "10.0.0.1:7000", "--dir", str(tmp_path), "--json")
     # Then
     made = json.loads(said)

@@ -116,7 +116,7 @@ def test_a_schedule_is_added_shown_changed_and_removed(node: Node, address: str)
     code, said = quorate(address, "add", "backup", "report", "--every", "6h", "--args", '["sales"]', "--who", "ann")
     assert (code, said) == (0, "backup is scheduled, next at 2026-12-17T18:00:00+00:00\n")
     assert quorate(address, "add", "backup", "report", "--every", "6h", "--args", '["sales"]')[1].startswith(
-        "backup was there already"
+        "backup already exists"
     )
     code, said = quorate(address, "add", "backup", "report", "--every", "5h")
     assert (code, "other content: replace it" in said) == (2, True)
@@ -133,7 +133,7 @@ def test_a_schedule_is_added_shown_changed_and_removed(node: Node, address: str)
     assert "backup" in quorate(address, "list")[1]
     assert quorate(address, "resume", "backup")[0] == 0
     assert quorate(address, "remove", "backup")[0] == 0
-    assert quorate(address, "list")[1].strip() == "nothing is scheduled"
+    assert quorate(address, "list")[1].strip() == "no schedules"
     code, said = quorate(address, "show", "backup")
     assert (code, "there is no schedule 'backup'" in said) == (2, True)
 
@@ -147,7 +147,7 @@ def test_what_was_fired_and_skipped_is_shown(node: Node, address: str) -> None:
     node.ledger.command(fire(state, first + 60_000, [Firing(first + 60_000, 9)], skipped), timeout_s=1)
     node.ledger.command(confirm("often", [9]), timeout_s=1)
     said = " ".join(quorate(address, "show", "often")[1].split())
-    for part in ("every 60 s", "as task 9", "the last run was not over", "2026-12-17T12:03:00+00:00"):
+    for part in ("every 60 s", "(task 9)", "the previous run had not finished", "2026-12-17T12:03:00+00:00"):
         assert part in said
 
 

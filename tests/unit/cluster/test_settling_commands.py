@@ -196,7 +196,7 @@ def test_dead_tasks_are_listed_newest_first_and_only_so_many(api: str) -> None:
     code, said, _ = run("dead", "list")
     assert code == 0
     assert said.index("2 ") < said.index("1 ") < said.index("1:1")
-    for word in ("3 of 3 dead tasks", "send big", "abandoned", "Boom: no mail", "(no task)"):
+    for word in ("3 of 3 dead tasks", "send big", "abandoned", "Boom: no mail", "(invalid record)"):
         assert word in said, word
     assert "trace" not in said
     listed = json.loads(run("dead", "list", "--limit", "1", "--json")[1])
@@ -232,13 +232,13 @@ def test_filters_reach_the_node(api: str, node: MemoryNode) -> None:
     [
         (("dead", "list", "--since", "soon"), "--since"),
         (("dead", "list", "--outcome", "done"), "--outcome"),
-        (("dead", "list", "0"), "no key"),
-        (("dead", "show", "x"), "no key"),
-        (("dead", "retry"), "which dead tasks"),
-        (("dead", "discard", "--yes"), "which dead tasks"),
+        (("dead", "list", "0"), "neither a task key"),
+        (("dead", "show", "x"), "neither a task key"),
+        (("dead", "retry"), "no tasks selected"),
+        (("dead", "discard", "--yes"), "no tasks selected"),
         (("doubt", "resolve", "7"), "--executed or --retry"),
         (("doubt", "resolve", "7", "--executed", "--retry"), "--executed or --retry"),
-        (("doubt", "resolve", "--retry"), "which keys"),
+        (("doubt", "resolve", "--retry"), "give either task keys or --why"),
         (("submit", "--file", "x", "--unique", "v"), "--unique"),
     ],
 )
@@ -260,16 +260,16 @@ def test_a_dead_task_is_shown_whole_also_one_that_was_dealt_with(api: str) -> No
     assert one["arguments"] == {"args": ["a@b"], "kwargs": {"n": 1}}
     code, _, said = run("dead", "show", "1", "99")
     assert code == 1
-    assert "no dead task: 99" in said
+    assert "not in the dead-letter queue: 99" in said
 
 
 def test_dead_tasks_are_retried_by_key_and_what_cannot_be_is_said(api: str, node: MemoryNode) -> None:
     code, said, _ = run("dead", "retry", "1", "2")
-    assert (code, said) == (0, "2 submitted again\n1 is now 101\n2 is now 102\n")
+    assert (code, said) == (0, "2 resubmitted\n1 is now 101\n2 is now 102\n")
     assert node.asked[0] == ("retry", DeadFilter(keys=(1, 2)), caller())
     code, said, told = run("dead", "retry", "1", "1:1", "99", "--json")
     assert code == 1
-    assert "no dead task: 99" in told
+    assert "not in the dead-letter queue: 99" in told
     answer = json.loads(said)
     assert [one["new_key"] for one in answer["done"]] == [101]
     assert [one["error"] for one in answer["failed"]] == ["it is no task"]
@@ -280,7 +280,7 @@ def test_many_are_settled_after_a_question(api: str, node: MemoryNode) -> None:
     assert code == 1
     assert "Discard all dead tasks of send with 'mail' in their error?" in said
     said = run("dead", "retry", "--outcome", "abandoned", answer="n\n")[1]
-    assert "Submit again all dead tasks that are abandoned?" in said
+    assert "Retry all dead tasks that are abandoned?" in said
     assert node.asked == []
     code, said, _ = run("dead", "discard", "--all", "--yes", "--who", "ann")
     assert code == 0
@@ -290,12 +290,12 @@ def test_many_are_settled_after_a_question(api: str, node: MemoryNode) -> None:
 
 def test_keys_in_doubt_are_listed_and_shown(api: str) -> None:
     said = run("doubt", "list")[1]
-    for word in ("2 of 2 keys", "7", "1970-01-01", "h:1", "4 (closed)", "mail server away", "5 (open)"):
+    for word in ("2 of 2 tasks", "7", "1970-01-01", "h:1", "4 (closed)", "mail server away", "5 (open)"):
         assert word in said, word
     assert [one["key"] for one in json.loads(run("doubt", "list", "--limit", "1", "--json")[1])["doubts"]] == [7]
     code, said, _ = run("doubt", "show", "7", "8")
     assert code == 0
-    for word in ("attempt 2 by session 4 of h:1, which is closed", "a@b", "attempt 1", "a node that is gone"):
+    for word in ("attempt 2 by session 4 of h:1, which is closed", "a@b", "attempt 1", "an unknown node"):
         assert word in said, word
     code, _, told = run("doubt", "show", "9")
     assert code == 1
@@ -303,8 +303,8 @@ def test_keys_in_doubt_are_listed_and_shown(api: str) -> None:
 
 
 def test_an_operator_decides_by_key_or_by_a_part_of_the_reason(api: str, node: MemoryNode) -> None:
-    assert run("doubt", "resolve", "7", "8", "--executed", "--who", "ann")[:2] == (0, "2 keys are executed\n")
-    assert run("doubt", "resolve", "--why", "BANK", "--retry")[:2] == (0, "1 keys may run again\n")
+    assert run("doubt", "resolve", "7", "8", "--executed", "--who", "ann")[:2] == (0, "2 tasks marked as executed\n")
+    assert run("doubt", "resolve", "--why", "BANK", "--retry")[:2] == (0, "1 task released to run again\n")
     assert node.asked == [([7, 8], "executed", "ann"), ([8], "retry", caller())]
     code, said, told = run("doubt", "resolve", "7", "9", "--retry", "--json")
     assert code == 1
@@ -315,14 +315,14 @@ def test_an_operator_decides_by_key_or_by_a_part_of_the_reason(api: str, node: M
 def test_possible_double_effects_are_listed_with_both_runs(api: str) -> None:
     said = run("doubt", "overtaken")[1]
     for word in (
-        "2 of 2000 possible double effects",
+        "2 of 2000 possible duplicate effects",
         "attempt 1 of session 4 (h:1)",
         "attempt 2 of session 6",
         "1970-01-01",
         "done",
-        "a first run of session 3",
-        "others",
-        "open",
+        "first run of session 3",
+        "another session",
+        "unfinished",
     ):
         assert word in said, word
     listed = json.loads(run("doubt", "overtaken", "--limit", "1", "--json")[1])

@@ -198,10 +198,10 @@ def test_labels_are_shown_with_what_they_come_from(api: str) -> None:
 
 
 def test_limits_are_changed_by_whoever_says_so_and_listed(api: str, node: MemoryNode) -> None:
-    assert run("limit", "set", "workers", "3", "--api", api)[:2] == (0, "workers is 3 on every node\n")
+    assert run("limit", "set", "workers", "3", "--api", api)[:2] == (0, "workers is set to 3 on every node\n")
     assert run("limit", "clear", "workers", "--who", "ann", "--api", api)[0] == 0
     assert "is paused" in run("pause", "handler:pdf", "--api", api)[1]
-    assert "runs again" in run("resume", "handler:pdf", "--api", api)[1]
+    assert "is resumed" in run("resume", "handler:pdf", "--api", api)[1]
     assert run("purge", "lane:io-long", "--yes", "--api", api)[0] == 0
     asked = [(one.verb, one.subject, one.value, one.who) for one in node.changes]
     me = caller()
@@ -213,7 +213,7 @@ def test_limits_are_changed_by_whoever_says_so_and_listed(api: str, node: Memory
         ("purge", "lane:io-long", None, me),
     ]
     said = run("limit", "list", "--api", api)[1]
-    for word in ("in force", "set to 3", "newest changes", "lane:io-long", "ann"):
+    for word in ("active", "set to 3", "recent changes", "lane:io-long", "ann"):
         assert word in said, word
     listed = json.loads(run("limit", "list", "--json", "--api", api)[1])
     assert [one["verb"] for one in listed["history"]] == ["set", "clear", "pause", "resume", "purge"]
@@ -224,7 +224,7 @@ def test_sources_of_handlers_are_listed_reloaded_and_disabled(api: str, node: Me
     for word in ("n1", "modules", "1+2", "ready", "pdf", "refused"):
         assert word in said, word
     assert json.loads(run("handlers", "list", "--json", "--api", api)[1])[0]["sources"][0]["why"] == SOURCE.why
-    assert "being loaded on n1" in run("handlers", "reload", "--api", api)[1]
+    assert "reloading on n1" in run("handlers", "reload", "--api", api)[1]
     assert run("handlers", "reload", "modules", "--api", api)[0] == 0
     assert node.reloaded == ["", "modules"]
     assert run("handlers", "reload", "shop", "--api", api)[0] == 2
@@ -239,22 +239,22 @@ def test_sources_of_handlers_are_listed_reloaded_and_disabled(api: str, node: Me
 
 def test_what_waits_for_a_handler_that_no_node_has_is_listed_and_renamed(api: str, node: MemoryNode) -> None:
     said = run("handlers", "list", "--api", api)[1]
-    assert "7 tasks wait for resize, which no node has: `quorate handlers rename resize NEW`" in said
-    assert "there may be more" in said
-    assert "png is pdf, says ann" in said
+    assert "7 tasks waiting for resize, which no node has: use `quorate handlers rename resize NEW`" in said
+    assert "more tasks may be waiting" in said
+    assert "png was renamed to pdf by ann" in said
     assert json.loads(run("handlers", "list", "--json", "--api", api)[1])[0]["waiting"] == [
         {"handler": "resize", "tasks": 7}
     ]
-    assert "for 7 tasks that wait too" in run("handlers", "rename", "resize", "pdf", "--api", api)[1]
-    assert "as soon as no node has pdf" in run("handlers", "rename", "pdf", "pdf", "--who", "ann", "--api", api)[1]
+    assert "including 7 queued tasks" in run("handlers", "rename", "resize", "pdf", "--api", api)[1]
+    assert "once no node has pdf" in run("handlers", "rename", "pdf", "pdf", "--who", "ann", "--api", api)[1]
     assert run("handlers", "rename", "resize", "pfd", "--api", api)[0] == 2
-    assert run("handlers", "unrename", "resize", "--api", api)[:2] == (0, "resize is resize again\n")
+    assert run("handlers", "unrename", "resize", "--api", api)[:2] == (0, "resize is no longer renamed\n")
     assert node.renamed == [("resize", "pdf", caller()), ("pdf", "pdf", "ann"), ("resize", "", caller())]
 
 
 def test_a_unique_value_is_freed_or_it_is_said_why_not(api: str) -> None:
-    assert run("unique", "free", "order:42", "--api", api)[:2] == (0, "'order:42' is free: it was of task 4\n")
-    assert run("unique", "free", "new", "--api", api)[:2] == (0, "no task had 'new': it was free\n")
+    assert run("unique", "free", "order:42", "--api", api)[:2] == (0, "'order:42' is released: it belonged to task 4\n")
+    assert run("unique", "free", "new", "--api", api)[:2] == (0, "'new' was not in use\n")
     assert run("unique", "free", "taken", "--api", api)[0] == 2
     assert json.loads(run("unique", "free", "order:42", "--json", "--api", api)[1]) == {"value": "order:42", "key": 4}
 
@@ -280,7 +280,7 @@ def test_what_a_task_wrote_is_shown_or_said_to_be_gone(api: str) -> None:
     assert json.loads(run("output", "1", "--json", "--api", api)[1]) == {"key": 1, "node": "n1", "text": "hello\n"}
     code, _, said = run("output", "2", "--api", api)
     assert code == 1
-    assert "nothing is kept of task 2" in said
+    assert "no output for task 2" in said
 
 
 def test_a_status_tells_where_it_runs_and_how_far_it_is(api: str) -> None:

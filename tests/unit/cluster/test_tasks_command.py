@@ -47,7 +47,7 @@ def test_runs_are_listed_with_what_their_handlers_wrote_as_text(keys: dict[str, 
         str(keys["listed_fine"]),
     ]
     assert "no [/path] \\x1b[2J there" in shown
-    assert "3 runs, looked back to" in shown
+    assert "3 runs, searched back to" in shown
 
 
 def test_a_list_goes_on_where_one_before_has_ended(keys: dict[str, int]) -> None:
@@ -78,7 +78,7 @@ def test_a_task_is_explained_with_what_happened_to_it(keys: dict[str, int]) -> N
     assert "it failed for good" in why
     assert "no [/path] \\x1b[2J there" in why
     assert f"`quorate dead retry {keys['listed_broken']}`" in advice
-    assert (title, len(story)) == ("what happened", 3)
+    assert (title, len(story)) == ("history", 3)
     assert "attempt 1 failed on memory: ValueError" in story[1]
     (done,) = json.loads(CliRunner().invoke(app, ["explain", str(keys["listed_fine"]), "--json"]).stdout)["whys"]
     assert done["code"] == "done"

@@ -33,7 +33,7 @@ def test_a_moment_is_rounded_up_to_the_millisecond_whatever_its_zone() -> None:
 
 
 def test_a_moment_without_a_zone_is_refused_and_told_why() -> None:
-    with pytest.raises(Refused, match="has no time zone, so nobody can say when that is"):
+    with pytest.raises(Refused, match="has no time zone: add one"):
         wall_ms(datetime(2027, 1, 31, 9))  # that is the point
     with pytest.raises(Refused, match="has no time zone: write 2027-01-31T09:00\\+01:00"):
         read_moment("2027-01-31T09:00")
