@@ -1,6 +1,7 @@
-"""The product broken on purpose, one duty at a time, as changes of its text: `proof.py` plays `quorate chaos` on a copy with each.
+"""Deliberate defects, as edits to the source. `proof.py` runs `quorate chaos` on a copy of the source with each one.
 
-Text, and no patch of a running program, as it must hold in each process of a cluster. `test_mutants.py` keeps the texts up to date.
+They are source edits rather than runtime patches because they must apply in every process of a cluster.
+`test_mutants.py` fails when an edit no longer matches the source.
 """
 
 from __future__ import annotations
@@ -65,12 +66,12 @@ _SYNC_LATER = """        if time.monotonic() < getattr(self, "flushed_s", 0.0) +
         self.flushed_s = time.monotonic()
 """
 
-# What is broken, as the table says it -> how.
+# The keys are the row names in docs/develop/chaos.md.
 MUTANTS: dict[str, Mutant] = {
-    "a claim is skipped: tasks of all guarantees run without asking the ledger": Mutant(
+    "Tasks run without a claim, whatever their guarantee": Mutant(
         (Edit("cluster/engine/life/claimed_task.py", _CLAIMED, "after > 0 or is_marked"),)
     ),
-    "an open claim is given to the next node that asks": Mutant(
+    "A claim is taken from an open session": Mutant(
         (
             Edit(
                 "consensus/ledger/claim.py",
@@ -79,7 +80,7 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
-    "an old session is accepted: its runs go on when its lease is over": Mutant(
+    "Tasks keep running after their session's lease expires": Mutant(
         (
             Edit(
                 "executor/ipc/slot_table.py",
@@ -99,7 +100,7 @@ MUTANTS: dict[str, Mutant] = {
         ),
         faults="pause a node,pause the leader",
     ),
-    "an offset is committed when its record was read, before the task ran": Mutant(
+    "An offset is committed before its task has run": Mutant(
         (
             Edit(
                 "cluster/kafka/offset_window.py",
@@ -108,13 +109,13 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
-    "the ledger is not flushed: five seconds of it stay in the memory of the node": Mutant(
+    "The ledger is written to disk only every five seconds": Mutant(
         (
             Edit("consensus/storage/journal.py", "import contextlib\n", "import contextlib\nimport time\n"),
             Edit("consensus/storage/journal.py", _SYNC, _SYNC + _SYNC_LATER),
         )
     ),
-    "a delay is forgotten: its record counts as done when a node has read it": Mutant(
+    "A delayed record is completed as soon as it is read": Mutant(
         (
             Edit(
                 "cluster/engine/delay/delay_flow.py",
@@ -123,7 +124,7 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
-    "a delay ends a second too early": Mutant(
+    "A delay ends one second early": Mutant(
         (
             Edit(
                 "cluster/engine/delay/delay_flow.py",

@@ -1,6 +1,6 @@
 """Repairs switched off, one by one, in the process that runs the seeds: the simulator must notice each (`--mutant NAME`).
 
-The names are the rows of docs/develop/consensus.md, section "what stock does wrong"; a letter behind it tells variants apart. A mutant puts
+The names are the IDs in docs/develop/consensus.md, "Defects in pysyncobj and their fixes"; a trailing letter marks a variant. A mutant puts
 the library's behaviour, or the naive one, in the place of a repair. It lives in the tests only: the product has no switch.
 What no seed can show, because it lives in sockets, real files or pickles, is held by directed tests and not listed here.
 """
