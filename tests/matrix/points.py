@@ -64,7 +64,7 @@ OFFSETS: Final = "cluster/kafka/offset_window.py"
 DELAYS: Final = "cluster/engine/delay/delay_flow.py"
 PARKED: Final = "cluster/engine/parked/parked_copies.py"
 
-NEVER_RETRIED: Final = "an at-most-once task that has failed is dead: there is no retry"
+NEVER_RETRIED: Final = "at-most-once tasks are never retried"
 NEVER_CHECKED: Final = "only exactly-once tasks are checked"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterable
 from itertools import groupby
 from pathlib import Path
@@ -34,7 +35,7 @@ def matrix_of(page: Path = PAGE) -> str:
 
 def render(results: Results) -> str:
     played = sum(result.real is not None for result in results.values())
-    head = f"\n{len(results)} cells in the simulated cluster, {played} of them with real processes too.\n"
+    head = f"\nAll {len(results)} cells were simulated, and {played} of them were also run with real processes.\n"
     return head + "".join(_of_guarantee(guarantee, results) for guarantee in GUARANTEES)
 
 
@@ -48,7 +49,8 @@ def _of_guarantee(guarantee: Guarantee, results: Results) -> str:
     ]
     left_out = [point for point in POINTS if guarantee not in point.guarantees]
     for why, group in groupby(sorted(left_out, key=_why_not), _why_not):
-        lines.append(f"\nNot here, because {why}: {', '.join(point.name for point in group)}.")
+        omitted = f"These points are omitted because {why}: {', '.join(point.name for point in group)}."
+        lines.append("\n" + textwrap.fill(omitted, width=120, break_on_hyphens=False))
     return "\n".join(lines) + "\n"
 
 
