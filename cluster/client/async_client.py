@@ -1,9 +1,4 @@
-"""The client for asyncio: the same calls as `client.py`, where each is explained, over the same conversation.
-
-async with AsyncClient("10.0.0.1:7101,10.0.0.2:7101") as client:
-    handle = await client.submit("send_mail", to="a@b.example")
-    print(handle.key, await handle.result(timeout_s=60))
-"""
+"""The client for asyncio. It has the methods of `Client`, which documents them, and runs the same conversation."""
 
 from __future__ import annotations
 
@@ -17,10 +12,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Concatenate, Unpack, overload
 
+from quorate.cluster.client.administration import DELAYED_SHOWN, Cursor, Page, Value
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.call_parts import CALLS_AT_ONCE, KEYS_BLOCK, submit_parts
 from quorate.cluster.client.caller import caller, utc_offset_s
-from quorate.cluster.client.client import DELAYED_SHOWN, Cursor, P, Page, R, Value
+from quorate.cluster.client.client import P, R
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
@@ -67,8 +63,19 @@ from quorate.executor import Context, decode_value
 
 
 class AsyncClient:
-    """The twin of `Client`, for any number of asyncio loops, one after another or in threads. Cancelling a call is safe; a cancelled submit
-    may still be stored.
+    """The asyncio version of `Client`, with the same constructor arguments, methods and errors.
+
+    ```python
+    async with AsyncClient("10.0.0.1:7101,10.0.0.2:7101") as client:
+        handle = await client.submit("send_mail", to="a@b.example")
+        print(handle.key, await handle.result(timeout_s=60))
+    ```
+
+    One client can serve several event loops, in sequence or in different threads. Cancelling a call is safe, but a
+    cancelled submit may still be stored.
+
+    Attributes:
+        schedules: The cluster's cron and interval schedules; see `AsyncScheduleCalls`.
     """
 
     def __init__(
@@ -95,7 +102,7 @@ class AsyncClient:
         return transports().awaited(self._send_batch, self._timeout_s, self._access)
 
     def move(self, transport: Transport | None = None) -> Transport:
-        """As `Client.move`."""
+        """Switch to another transport. For internal use. See `Client.move`."""
         before, self._transport = self._transport, transport or self._new_transport()
         self._talk.clock = self._transport.clock
         self._talk.forget_keys()
@@ -110,6 +117,7 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
+        """Close the client's connections. See `Client.close`."""
         await self._transport.close()
 
     @overload
@@ -135,13 +143,15 @@ class AsyncClient:
     ) -> AsyncTaskHandle: ...
     @with_last_signature  # type: ignore[misc]  # `handler` may also be given by keyword
     async def submit(self, handler: Any = None, /, *args: Any, **keywords: Any) -> AsyncTaskHandle:
+        """Submit a task and return its handle. See `Client.submit`."""
         return await self.submit_call(submitted_call(handler, args, keywords))
 
     def options(self, **options: Unpack[TaskOptions]) -> AsyncSubmitter:
+        """Return a submitter that applies task options. See `Client.options`."""
         return AsyncSubmitter(self, options)
 
     async def submit_call(self, task: NewTask) -> AsyncTaskHandle:
-        """A task that was made by `new_task` or by `options`."""
+        """Submit a task that was built by `new_task`. See `Client.submit_call`."""
         with traced_submit([task]) as traced:
             answers = [await self._transport.submit(*traced.tasks)]
             traced.answered(answers)
@@ -156,13 +166,16 @@ class AsyncClient:
     async def submit_many(
         self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
     ) -> AsyncTaskGroup:
+        """Submit one task per element of `arguments`. See `Client.submit_many`."""
         tasks = new_tasks(handler, arguments, **options)
         return self.group([answer.key for answer in accepted(await self.submit_tasks(tasks))])
 
     def group(self, keys: Sequence[int]) -> AsyncTaskGroup:
+        """Return an `AsyncTaskGroup` of existing tasks. See `Client.group`."""
         return AsyncTaskGroup(self, keys, GroupFollower(self._talk, keys), self._run)
 
     async def submit_tasks(self, tasks: Sequence[NewTask], timeout_s: float | None = None) -> list[Submitted]:
+        """Submit prepared tasks and report failures per task. See `Client.submit_tasks`."""
         with traced_submit(tasks) as traced:
             answers = await self._submit_all(traced.tasks, self._or_default(timeout_s))
             traced.answered(answers)
@@ -187,89 +200,117 @@ class AsyncClient:
                 call.cancel()
 
     async def reserve(self, count: int, timeout_s: float | None = None) -> list[int]:
+        """Reserve task keys. See `Client.reserve`."""
         return await self._run(self._talk.draw(count, self._or_default(timeout_s)))
 
     async def status(self, key: int) -> TaskStatus:
+        """Return a task's current status, without its result. See `Client.status`."""
         return (await self.statuses([key]))[0]
 
     async def statuses(self, keys: Sequence[int]) -> list[TaskStatus]:
+        """Return the current status of several tasks, without their results. See `Client.statuses`."""
         return await self._run(self._talk.status(keys, False, self._timeout_s))
 
     async def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until all the given tasks have finished, successfully or not. See `Client.wait`."""
         await self._run(self._talk.wait(keys, timeout_s))
 
     async def cancel(
         self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None
     ) -> list[Cancellation]:
+        """Cancel tasks. See `Client.cancel`."""
         return await self._run(self._talk.cancel(keys, kill, self._or_default(timeout_s)))
 
     async def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
+        """Wait until a task has finished and return its result. See `Client.result`."""
         return decode_value(await self._run(self._talk.result(key, timeout_s)))
 
     async def nodes(self) -> list[NodeView]:
+        """Return each node's report on itself and its peers. See `Client.nodes`."""
         return await self._run(self._talk.ask_each("View"))
 
     async def machines(self) -> list[MachineView]:
+        """Return each node's report on its host. See `Client.machines`."""
         return await self._run(self._talk.machines())
 
     async def members(self) -> list[MemberView]:
+        """Return the voting and non-voting nodes of the Raft group. See `Client.members`."""
         return await self._run(self._talk.ask("Members", self._timeout_s))
 
     async def add_member(self, node: str, timeout_s: float | None = None) -> list[str]:
+        """Add a voting member to the Raft group. See `Client.add_member`."""
         return await self._run(self._talk.ask("AddMember", self._or_default(timeout_s), node=node))
 
     async def remove_member(self, node: str, timeout_s: float | None = None) -> list[str]:
+        """Remove a voting member from the Raft group. See `Client.remove_member`."""
         return await self._run(self._talk.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
     async def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
+        """Close a dead member's session. See `Client.session_ended`."""
         await self._run(self._talk.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
 
     async def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
+        """Return each node's lanes and runners, and the cluster's backlog. See `Client.lanes`."""
         return await self._run(self._talk.ask_each("Lanes", with_reasons=with_reasons))
 
     async def runs(self, *, after_ms: int = 0) -> list[RunsView]:
+        """Return each node's run statistics, per handler and for the last hour. See `Client.runs`."""
         return await self._run(self._talk.ask_each("Runs", after_ms=after_ms))
 
     async def labels(self) -> list[LabelView]:
+        """Return the measured cost of each handler and kind. See `Client.labels`."""
         return await self._run(self._talk.ask("Labels", self._timeout_s))
 
     async def handlers(self) -> list[HandlersView]:
+        """Return each node's handler sources and the missing handlers. See `Client.handlers`."""
         return await self._run(self._talk.ask_each("Handlers"))
 
     async def reload_handlers(self, name: str = "") -> list[HandlersView]:
+        """Reload handler code in new worker processes. See `Client.reload_handlers`."""
         return await self._run(self._talk.ask_each("ReloadHandlers", name=name))
 
     async def rename_handler(self, old: str, new: str, *, who: str | None = None) -> HandlersView:
+        """Run the queued and future tasks of a missing handler with another handler. See `Client.rename_handler`."""
         return await self._run(self._talk.rename_handler(old, new, who or caller(), self._timeout_s))
 
     async def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
+        """Remove a rename. See `Client.unrename_handler`."""
         return await self._run(self._talk.rename_handler(old, "", who or caller(), self._timeout_s))
 
     async def free_unique(self, value: str, *, who: str | None = None) -> int:
+        """End a deduplication window early. See `Client.free_unique`."""
         return await self._run(self._talk.free_unique(value, who or caller(), self._timeout_s))
 
     async def limits(self) -> LimitsView:
+        """Return the limits, pauses and purges in effect. See `Client.limits`."""
         return await self._run(self._talk.ask("Limits", self._timeout_s))
 
     async def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
+        """Set a rate limit, concurrency limit or capacity. See `Client.set_limit`."""
         return await self._change_limit("set", subject, value, who)
 
     async def clear_limit(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Remove a limit. See `Client.clear_limit`."""
         return await self._change_limit("clear", subject, None, who)
 
     async def pause(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Stop starting the tasks of a handler or lane. See `Client.pause`."""
         return await self._change_limit("pause", subject, None, who)
 
     async def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Resume a paused handler or lane. See `Client.resume`."""
         return await self._change_limit("resume", subject, None, who)
 
     async def purge(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Cancel the tasks of a handler or lane that have not started. See `Client.purge`."""
         return await self._change_limit("purge", subject, None, who)
 
     async def output(self, key: int) -> OutputView | None:
+        """Return the end of a task's printed and logged output. See `Client.output`."""
         return await self._run(self._talk.output(key))
 
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> AsyncIterator[DeadPage]:
+        """List the dead-letter queue, with `async for`. See `Client.dead`."""
         return self._pages(
             lambda cursor: self._talk.dead(chosen, cursor, with_arguments, self._timeout_s),
             "",
@@ -279,15 +320,18 @@ class AsyncClient:
     def history(
         self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200
     ) -> AsyncIterator[HistoryPage]:
+        """List recently finished runs, with `async for`. See `Client.history`."""
         wanted = chosen or TaskFilter()
         return self._pages(
             lambda place: self._talk.history(wanted, place, limit, self._timeout_s), cursor, lambda page: page.cursor
         )
 
     async def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
+        """Explain a task's state. See `Client.explain`."""
         return await self._run(self._talk.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
 
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> AsyncIterator[SettledPage]:
+        """Retry or discard dead tasks, with `async for`. See `Client.settle_dead`."""
         by = who or caller()
         return self._pages(
             lambda cursor: self._talk.settle_dead(verb, chosen, cursor, by, self._timeout_s),
@@ -296,9 +340,11 @@ class AsyncClient:
         )
 
     async def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
+        """List the tasks that are not due yet. See `Client.delayed`."""
         return await self._run(self._talk.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> AsyncIterator[DoubtsPage]:
+        """List the tasks in doubt, with `async for`. See `Client.doubts`."""
         return self._pages(
             lambda after: self._talk.ask("Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks),
             0,
@@ -306,10 +352,11 @@ class AsyncClient:
         )
 
     async def overtaken(self) -> OvertakenPage:
-        """Possible double effects: runs that were marked when others had their key. The newest 1,000, the newest first."""
+        """List possible double effects. See `Client.overtaken`."""
         return await self._run(self._talk.ask("Overtaken", self._timeout_s))
 
     async def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:
+        """Record a decision about tasks in doubt. See `Client.resolve_doubts`."""
         return await self._run(self._talk.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
 
     async def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
@@ -350,7 +397,7 @@ class AsyncClient:
 
 
 class AsyncSubmitter:
-    """Made by `AsyncClient.options`."""
+    """Submits tasks with the options that were passed to `AsyncClient.options`."""
 
     def __init__(self, client: AsyncClient, options: TaskOptions) -> None:
         self._client, self._options = client, options
@@ -364,7 +411,9 @@ class AsyncSubmitter:
     @overload
     async def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
     async def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle:
+        """Submit a task with these options. All keywords go to the handler. See `Client.submit`."""
         return await self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
     async def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> AsyncTaskGroup:
+        """Submit one task per element of `arguments`, with these options. See `Client.submit_many`."""
         return await self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]

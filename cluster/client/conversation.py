@@ -104,7 +104,9 @@ class Conversation:
                     answers[place] = Submitted(key=keys[place], error=str(error), code="unavailable")
                 break
             if len(response.tasks) != len(batch):
-                raise Unavailable(f"{len(response.tasks)} answers came for {len(batch)} tasks: submit again")
+                raise Unavailable(
+                    f"the node returned {len(response.tasks)} answers for {len(batch)} tasks: submit again"
+                )
             for place, message in zip(batch, response.tasks, strict=True):
                 answers[place] = wire.submitted_from_message(message)
             repeat = {place for place, task in zip(batch, response.tasks, strict=True) if task.code == "unavailable"}
@@ -117,7 +119,7 @@ class Conversation:
                 yield Pause(pause_s=pause_s)
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
         return [
-            answer or Submitted(key=key, error="the deadline passed before it was sent", code="unavailable")
+            answer or Submitted(key=key, error="the deadline passed before the task was sent", code="unavailable")
             for answer, key in zip(answers, keys, strict=True)
         ]
 
@@ -150,8 +152,8 @@ class Conversation:
                 named = ", ".join(str(key) for key in still_open[:KEYS_NAMED_MAX])
                 more = ", .." if len(still_open) > KEYS_NAMED_MAX else ""
                 raise WaitTimeout(
-                    f"{len(still_open)} of {len(set(keys))} tasks not executed within {timeout_s:g} s "
-                    f"(keys {named}{more}): wait again, or look at their status"
+                    f"{len(still_open)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
+                    f"{named}{more}): wait again, or check their status"
                 )
 
     def cancel(self, keys: Sequence[int], is_forced: bool, timeout_s: float) -> Steps[list[Cancellation]]:
@@ -184,23 +186,23 @@ class Conversation:
         while True:
             (status,) = yield from self.status([key], True, max(grace_end - self.clock(), 0.5))
             if status.state is TaskState.DEAD:
-                error = status.error or f"task {key} failed for good; its record is in the dead topic"
+                error = status.error or f"task {key} failed permanently and is in the dead-letter queue"
                 raise TaskDead(error, status.error_classes)
             if status.state is TaskState.CANCELLED:
-                raise WasCancelled(f"task {key} was cancelled: it, or all of its kind, is not to run any more")
+                raise WasCancelled(f"task {key} was cancelled or purged")
             if status.state is TaskState.EXPIRED:
-                raise TaskDead(f"task {key} expired: it had not begun within its time, so it never will")
+                raise TaskDead(f"task {key} expired before it could start")
             if status.result is not None:
                 if (why := lost_value(status.result)) is not None:
-                    raise ResultGone(f"task {key} was executed, and there is no value: {why}")
+                    raise ResultGone(f"task {key} succeeded, but its result is not available: {why}")
                 return status.result
             gone += status.is_result_gone
             if gone == len(self.addresses):  # a node that was started later knows less than another
                 raise ResultGone(
-                    f"task {key} was executed, and what it returned is kept no more: results live for the cluster's result-ttl-s"
+                    f"task {key} succeeded, but its result has expired: results are kept for the nodes' --result-ttl-s"
                 )
             if self.clock() >= grace_end:
-                raise WaitTimeout(f"task {key} is executed, but no node can tell its result now: ask again")
+                raise WaitTimeout(f"task {key} has finished, but no node can return its result yet: try again")
             self._rotate()
             yield Pause(pause_s=RESULT_PAUSE_S)
 
@@ -257,7 +259,7 @@ class Conversation:
             is_in_vain = nobody == failures and not self._has_met_a_node and self.clock() - began >= STARTING_S
             if is_in_vain or self.clock() >= deadline:
                 raise Unavailable(
-                    f"no node answers: check the addresses, or start the nodes; the last said: {last}"
+                    f"no node is available: check the addresses, or start the nodes; last error: {last}"
                 ) from None
             if failures % len(self.addresses) == 0:
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))

@@ -23,7 +23,7 @@ HandlerOrName = str | Callable[..., Any]
 
 
 class SharedOptions(TypedDict, total=False):
-    """What may be said of many tasks at once. `values/task.py` defines each; `at` is a time with its zone."""
+    """The task options that can apply to many tasks at once. `Client.options` documents them."""
 
     kind: str
     priority: str
@@ -36,7 +36,7 @@ class SharedOptions(TypedDict, total=False):
 
 
 class TaskOptions(SharedOptions, total=False):
-    """And of one task. `key`: of a submit that was not answered, or from `Client.reserve`. All submits under one key are one task."""
+    """All options of a single task. `Client.options` documents them."""
 
     unique: str
     unique_for_s: float
@@ -61,12 +61,26 @@ def new_task(
     unique_for_s: float = UNIQUE_FOR_S,
     **options: Unpack[SharedOptions],
 ) -> NewTask:
-    """A sequence becomes positional arguments, a mapping keyword arguments. Raises `Refused` when they cannot
-    be carried.
+    """Build a task without submitting it, for `Client.submit_tasks` or `Client.submit_call`.
+
+    Args:
+        handler: A function decorated with `@handler`, or a handler's name.
+        arguments: A sequence of positional arguments or a mapping of keyword arguments.
+        unique: An idempotency key for deduplication.
+        unique_for_s: The deduplication window, in seconds.
+        **options: Further options, as for `Client.options`.
+
+    Returns:
+        The task, with its arguments encoded.
+
+    Raises:
+        Refused: The function is not a handler, the arguments cannot be serialized, or an option is invalid.
     """
     name = handler_name(handler)
     if isinstance(arguments, str | bytes):
-        raise Refused(f"arguments of {name!r} are {arguments[:40]!r}: give a list of them, as in [{arguments[:40]!r}]")
+        raise Refused(
+            f"the arguments of {name!r} must be a list or a mapping, not {arguments[:40]!r}: write [{arguments[:40]!r}]"
+        )
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
     return call_task(handler, args, kwargs, unique=unique, unique_for_s=unique_for_s, **options)
 
@@ -97,7 +111,7 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
     for one in keywords:
         if one in OPTIONS - APART and not takes_by_name(parameters, one):
             raise Refused(
-                f"{name} has no parameter {one!r}; the option is given by client.options({one}=..).submit(..)"
+                f"{name} has no parameter {one!r}; to set the task option, use client.options({one}=...).submit(...)"
             )
     return call_task(handler, args, keywords)
 
@@ -125,7 +139,7 @@ def call_task(
     if fields.get("unique_for_s") == 0:
         fields["unique_for_s"] = UNIQUE_LEAST_S
     if type(key) is not int or not 0 <= key < 1 << 63:
-        raise Refused(f"key={key!r}: expected the key of a task, a whole number")
+        raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
     try:
         encoded = encode_arguments(args, kwargs)
     except PayloadError as error:
@@ -139,15 +153,15 @@ def call_task(
 
 def _no_option(name: str) -> str:
     close = [f"did you mean {one!r}?" for one in get_close_matches(name, OPTIONS, 1)]
-    hint = meant_option(name) or "".join(close) or f"there are {', '.join(sorted(OPTIONS))}"
-    return f"{name!r} is no option of a task: {hint}"
+    hint = meant_option(name) or "".join(close) or f"the options are {', '.join(sorted(OPTIONS))}"
+    return f"{name!r} is not a task option: {hint}"
 
 
 def _declared(handler: object) -> DeclaredFunction:
     found = declared_function(handler)
     if found is None:
         name = getattr(handler, "__qualname__", None) or repr(handler)[:100]
-        raise Refused(f"{name} is no handler: put @handler on the function, or give the name of a handler")
+        raise Refused(f"{name} is not a handler: decorate the function with @handler, or pass a handler's name")
     return found
 
 

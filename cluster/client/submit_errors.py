@@ -24,9 +24,10 @@ def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
     if len(answers) > 1:
         stored = len(answers) - len(failed)
         sentence = (
-            f"{len(failed)} of {len(answers)} tasks failed ({stored} are stored), first number {place}: {sentence}"
+            f"{len(failed)} of {len(answers)} tasks failed ({stored} were stored); the first is at index {place}: "
+            f"{sentence}"
         )
-    error = error_of(replace(first, error=sentence), "client.options(key=..) with key " if len(answers) == 1 else "")
+    error = error_of(replace(first, error=sentence), "client.options(key=...) with key " if len(answers) == 1 else "")
     error.answers = tuple(answers)
     raise error
 
@@ -36,7 +37,9 @@ def error_of(answer: Submitted, again: str = "") -> QuorateError:
     sentence = answer.error or ""
     match answer.code:
         case "unavailable" if answer.key:
-            unavailable = Unavailable(f"{sentence} (the same task again: {again}{answer.key})" if again else sentence)
+            unavailable = Unavailable(
+                f"{sentence} (to retry without a duplicate, use {again}{answer.key})" if again else sentence
+            )
             unavailable.key = answer.key
             return unavailable
         case "unavailable":

@@ -1,14 +1,4 @@
-"""`Outbox`: a submit inside the application's own database transaction (shell).
-
-    outbox = Outbox(client)
-
-    with psycopg.connect(DSN) as connection:                # or a Session of SQLAlchemy, or django.db.connection
-        connection.execute("INSERT INTO orders ..")
-        outbox.submit(connection, "ship", order_id)
-
-The task is a row of that transaction: a rollback takes it back, and after the commit a relay submits it, also when this process is dead by
-then. So no task runs before its data can be read, and none is lost.
-"""
+"""`Outbox`: submit tasks inside the application's own database transaction (shell)."""
 
 from __future__ import annotations
 
@@ -44,11 +34,33 @@ _log = logging.getLogger(__name__)
 
 
 class Outbox:
-    """Thread-safe. `table` must exist in the user's database: `create_table`. Whoever runs a relay must name the same."""
+    """A transactional outbox: tasks are stored in your database transaction and submitted after it commits.
+
+    ```python
+    outbox = Outbox(client)
+
+    with psycopg.connect(DSN) as connection:
+        connection.execute("INSERT INTO orders ...")
+        outbox.submit(connection, "ship", order_id)
+    ```
+
+    A rollback discards the task. After a commit, a `Relay` submits it, even if this process has died. A task therefore
+    never starts before its data is visible, and a committed task is always submitted.
+
+    The outbox is thread-safe and supports PostgreSQL and SQLite. Database errors propagate to the caller.
+
+    Args:
+        client: A blocking `Client`, even in an asyncio program.
+        table: The name of the outbox table, which must exist (see `create_table`). Relays must use the same name.
+
+    Raises:
+        Refused: `client` is not a `Client`.
+        SettingsError: The table name is invalid.
+    """
 
     def __init__(self, client: Client, *, table: str = TABLE) -> None:
         if not isinstance(client, Client):
-            raise Refused(f"Outbox(client) takes a `Client`, in asynchronous programs too, and not {client!r}")
+            raise Refused(f"Outbox(client) takes a `Client`, even in an asyncio program; got {client!r}")
         self._client = client
         self._table = OutboxTable(table)
         self._without_keys_until = 0.0
@@ -80,54 +92,119 @@ class Outbox:
     ) -> int | None: ...
     @with_last_signature
     def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **keywords: Any) -> int | None:
-        """As `Client.submit`, in the open transaction of `connection`. -> the key of the task, for `client.status(key)` and the like.
+        """Write a task to the outbox in the connection's open transaction.
 
-        None: no node gave a key within a second. The task is written all the same, and runs under a key that the relay draws; its handler
-        finds it in `context.key`. Of a `unique` value that has a task already, that one runs, and the key given here stands for nothing.
+        The handler, arguments and option keywords are those of `Client.submit`.
 
-        Raises `Refused` for a task that can never run, and for a connection without a transaction; what the database raises passes through.
+        Args:
+            connection: A `sqlite3` or psycopg connection, a SQLAlchemy `Session` or `Connection`, or
+                `django.db.connection`.
+            handler: A function decorated with `@handler`, or a handler's name.
+            *args: The handler's positional arguments.
+            **kwargs: The handler's keyword arguments.
+
+        Returns:
+            The task's key, or `None` if no node issued one within a second. In that case the task is still written, the
+            relay assigns a key, and the handler can read it from `context.key`. If the `unique` value already has a
+            task, only that task runs, and the returned key is never used.
+
+        Raises:
+            Refused: The connection is unsupported or has no open transaction, the arguments cannot be serialized, or an
+                option is invalid. Refusals by the cluster come later; see `refused`.
         """
         return _only(self._write(connection, [submitted_call(handler, args, keywords)]))
 
     def options(self, **options: Unpack[TaskOptions]) -> OutboxSubmitter:
-        """For options apart from arguments: `outbox.options(priority="high").submit(connection, "mail", to="a@b.example")`."""
+        """Return a submitter that applies task options, keeping them separate from the handler's arguments.
+
+        ```python
+        outbox.options(priority="high").submit(connection, "mail", to="a@b.example")
+        ```
+
+        Args:
+            **options: The options of `Client.options`.
+
+        Returns:
+            An `OutboxSubmitter` with the methods `submit` and `submit_many`.
+        """
         return OutboxSubmitter(self, options)
 
     def submit_many(
         self, connection: Any, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
     ) -> list[int] | None:
-        """One task per element, all in this transaction. -> their keys, for `client.group(keys)`; None: no node gave some."""
+        """Write one task per element of `arguments` to the outbox, all in the connection's open transaction.
+
+        Args:
+            connection: The database connection, as for `submit`.
+            handler: A function decorated with `@handler`, or a handler's name.
+            arguments: For each task, a sequence of positional arguments or a mapping of keyword arguments.
+            **options: Options for all tasks, as for `Client.submit_many`.
+
+        Returns:
+            The keys, for `Client.group`, or `None` if no node issued them in time. The tasks are written either way.
+
+        Raises:
+            Refused: The connection or a task is invalid, as for `submit`.
+        """
         return self._write(connection, new_tasks(handler, arguments, **options))
 
     @property
     def table_sql(self) -> str:
-        """For migrations: the statement that `create_table` executes."""
+        """The `CREATE TABLE` statement that `create_table` executes, for use in your own migrations."""
         return self._table.create
 
     def create_table(self, connection: Any) -> None:
-        """If it is missing; in the transaction of `connection`, which you commit."""
+        """Create the outbox table if it does not exist. The caller must commit.
+
+        Args:
+            connection: The database connection, as for `submit`.
+        """
         database_of(connection).execute(self._table.create, {})
 
     def relay(self, connect: Callable[[], Any]) -> Relay:
-        """What submits the committed tasks, on a thread of its own: `with outbox.relay(connect): ..`, or `start` and `stop`.
+        """Create a relay, which submits the committed tasks. One is enough for all processes, and several are safe.
 
-        `connect()` gives a new connection to the database. One relay is enough for all processes; several do not hurt.
+        Args:
+            connect: A function that returns a new connection to the database.
+
+        Returns:
+            A `Relay` that has not been started. Use it in a `with` statement, or call its `start` or `run`.
         """
         return Relay(self._client, self._table, connect)
 
     def refused(self, connection: Any) -> list[OutboxRow]:
-        """Tasks that the cluster refused, the oldest 1000, with the `error`. Those with a `try_ms` are tried again by themselves."""
+        """Return the oldest 1,000 tasks that the cluster has refused.
+
+        The relay retries a refused task with exponential backoff for about 17 minutes, because applications are often
+        deployed before their handlers. After that, the row's `try_ms` is `None`; call `retry` or `discard`.
+
+        Args:
+            connection: The database connection, as for `submit`.
+
+        Returns:
+            The rows, each with the reason in `error`.
+        """
         rows = database_of(connection).execute(self._table.refused, {"count": REFUSED_MAX})
         return [row_of(row) for row in rows]
 
     def retry(self, connection: Any, ids: Iterable[str]) -> None:
-        """Refused ones are submitted again after your commit."""
+        """Make the relay submit refused tasks again. The caller must commit.
+
+        Args:
+            connection: The database connection, as for `submit`.
+            ids: The `id` of each row, from `refused`.
+        """
         again = [{"id": one, "try_ms": 0, "refusals": 0, "error": None} for one in ids]
         if again:
             database_of(connection).execute(self._table.keep, again)
 
     def discard(self, connection: Any, ids: Iterable[str]) -> None:
-        """Tasks that are not to run after all; one that a relay has in hand may."""
+        """Delete tasks from the outbox. The caller must commit. A task that a relay is submitting may still run.
+
+        Args:
+            connection: The database connection, as for `submit`.
+            ids: The `id` of each row, from `refused`.
+        """
         gone = [{"id": one} for one in ids]
         if gone:
             database_of(connection).execute(self._table.delete, gone)
@@ -140,8 +217,8 @@ class Outbox:
         database = database_of(connection)
         if not database.is_in_transaction():
             raise Refused(
-                "outbox.submit belongs into the transaction of your data, and none is open on this connection: "
-                "begin one (Django: `with transaction.atomic()`), or switch autocommit off"
+                "outbox.submit needs an open transaction, but this connection has none: begin one (in Django, "
+                "`with transaction.atomic()`), or turn autocommit off"
             )
         if not rows:
             return []
@@ -158,7 +235,10 @@ class Outbox:
             keys = self._client.reserve(len(rows), KEYS_S)  # the user's transaction waits no longer
         except QuorateError as error:
             self._without_keys_until = time.monotonic() + NO_KEYS_FOR_S
-            _log.warning("outbox: tasks are written without a key, the relay will draw one: %s", error)
+            _log.warning(
+                "outbox: cannot reserve keys, so tasks are written without a key and the relay will assign one: %s",
+                error,
+            )
             return False
         for row, key in zip(rows, keys, strict=True):
             row["task_key"] = key
@@ -166,7 +246,7 @@ class Outbox:
 
 
 class OutboxSubmitter:
-    """Made by `Outbox.options`."""
+    """Writes tasks to the outbox with the options that were passed to `Outbox.options`."""
 
     def __init__(self, outbox: Outbox, options: TaskOptions) -> None:
         self._outbox, self._options = outbox, options
@@ -182,10 +262,12 @@ class OutboxSubmitter:
     @overload
     def submit(self, connection: Any, handler: str, /, *args: Any, **kwargs: Any) -> int | None: ...
     def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> int | None:
+        """Write a task with these options. All keywords go to the handler. See `Outbox.submit`."""
         task = call_task(handler, args, kwargs, **self._options)
         return _only(self._outbox._write(connection, [task]))
 
     def submit_many(self, connection: Any, handler: HandlerOrName, arguments: Iterable[Arguments]) -> list[int] | None:
+        """Write one task per element of `arguments`, with these options. See `Outbox.submit_many`."""
         return self._outbox.submit_many(connection, handler, arguments, **self._options)  # type: ignore[misc]
 
 

@@ -51,7 +51,10 @@ def _check_member(request: Any, context: CallContext) -> None:
     try:
         parse_addresses(request.node)
     except SettingsError:
-        refuse(context, f"{request.node[:100]!r} is no member: expected the host:port that it gives as --listen")
+        refuse(
+            context,
+            f"{request.node[:100]!r} is not a valid member address: expected the host:port of the node's --listen",
+        )
 
 
 def _check_some_keys(request: Any, context: CallContext) -> None:

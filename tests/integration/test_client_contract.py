@@ -256,7 +256,7 @@ def test_a_call_that_does_not_fit_its_handler_is_refused(client: Client) -> None
 
 
 def test_of_many_tasks_the_error_says_what_became_of_each(client: Client) -> None:
-    with pytest.raises(Refused, match=r"2 of 2 tasks failed \(0 are stored\), first number 0: ") as raised:
+    with pytest.raises(Refused, match=r"2 of 2 tasks failed \(0 were stored\); the first is at index 0: ") as raised:
         client.submit_many("contract_double", [(1,), (2,)], guarantee="exactly-once")
     assert [answer.code for answer in raised.value.answers] == ["invalid", "invalid"]
 
@@ -336,7 +336,7 @@ def test_a_task_that_has_not_begun_in_time_never_does(world: World, client: Clie
 
 def test_who_waits_in_vain_hears_for_which_tasks(client: Client) -> None:
     handle = client.submit("contract_double", 1, delay_s=60.0)
-    with pytest.raises(WaitTimeout, match=rf"1 of 1 tasks not executed within 0\.2 s \(keys {handle.key}\)"):
+    with pytest.raises(WaitTimeout, match=rf"1 of 1 tasks did not finish within 0\.2 s \(keys {handle.key}\)"):
         handle.result(0.2)
     assert handle.cancel()
     assert client.cancel([handle.key, 2**62])[1].state is CancelState.UNKNOWN

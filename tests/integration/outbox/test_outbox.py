@@ -188,7 +188,7 @@ def test_what_can_only_be_a_mistake_is_refused_in_words(store: Store, outbox: Ou
     with pytest.raises(Refused, match="takes a `Client`"):
         Outbox(AsyncClient("127.0.0.1:1"))  # type: ignore[arg-type]
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as itself:
-        with pytest.raises(Refused, match="none is open on this connection"):
+        with pytest.raises(Refused, match="needs an open transaction"):
             outbox.submit(itself, "tick")
         itself.execute("BEGIN")
         outbox.create_table(itself)

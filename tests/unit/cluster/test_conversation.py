@@ -74,7 +74,7 @@ def test_a_try_that_the_deadline_cuts_off_does_not_hide_what_a_node_has_said() -
     steps.throw(Unavailable("no majority"))  # then it pauses, and tries once more
     steps.send(None)
     now = 1.0
-    with pytest.raises(Unavailable, match="the last said: no majority"):
+    with pytest.raises(Unavailable, match="last error: no majority"):
         steps.throw(Unavailable("a:1 did not answer in time"))
 
 

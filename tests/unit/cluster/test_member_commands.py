@@ -115,7 +115,7 @@ def test_without_a_majority_it_is_tried_until_the_deadline(api: str, group: Memo
 def test_what_is_no_address_is_no_member(api: str, group: MemoryGroup) -> None:
     code, _, said = run("member", "add", "nowhere", "--api", api)
     assert code == 2
-    assert "'nowhere' is no member: expected the host:port" in said
+    assert "'nowhere' is not a valid member address: expected the host:port" in said
     assert group.nodes == ["a:1", "b:1"]
 
 

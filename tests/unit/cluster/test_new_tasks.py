@@ -17,10 +17,10 @@ pytestmark = pytest.mark.unit
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        ({"countdown": 3600}, "'countdown' is no option of a task: did you mean 'delay_s'?"),
+        ({"countdown": 3600}, "'countdown' is not a task option: did you mean 'delay_s'?"),
         ({"uniqe": "x"}, "did you mean 'unique'?"),
         ({"eta": 0}, "did you mean 'at'?"),
-        ({"colour": "red"}, "there are at, delay_s, expires_s"),
+        ({"colour": "red"}, "the options are at, delay_s, expires_s"),
         ({"at": "9:00"}, "give a datetime with its time zone"),
     ],
 )
@@ -31,7 +31,7 @@ def test_a_wrong_option_is_told_with_the_right_one(options: dict[str, Any], word
 
 
 def test_a_text_is_no_list_of_arguments() -> None:
-    with pytest.raises(Refused, match=r"give a list of them, as in \['abc'\]"):
+    with pytest.raises(Refused, match=r"a list or a mapping, not 'abc': write \['abc'\]"):
         new_task("plain", "abc")
 
 
