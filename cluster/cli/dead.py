@@ -32,7 +32,7 @@ NAMES_MAX = 1000  # on one command line
 ERRORS_SHOWN = 5
 NAMES_HELP = "Task keys, or the PARTITION:OFFSET of a record that is not a valid task."
 
-NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="[KEY...]", help=NAMES_HELP, show_default=False)]
+NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)]
 SinceOption = Annotated[
     str,
     typer.Option(
@@ -93,7 +93,7 @@ def list_dead(
 @asks
 def show_dead(
     client: Client,
-    names: Annotated[list[str], typer.Argument(metavar="KEY...", help=NAMES_HELP, show_default=False)],
+    names: Annotated[list[str], typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)],
     json_output: JsonOption = False,
 ) -> None:
     """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""

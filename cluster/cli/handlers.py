@@ -53,7 +53,7 @@ def reload(
     source: Annotated[
         str,
         typer.Argument(
-            metavar="[SOURCE]", help="The handler source to reload. Default: all sources.", show_default=False
+            metavar="SOURCE", help="The handler source to reload. Default: all sources.", show_default=False
         ),
     ] = "",
     json_output: JsonOption = False,

@@ -36,7 +36,7 @@ TableOption = Annotated[
 ]
 IdsArgument = Annotated[
     list[str] | None,
-    typer.Argument(metavar="[ID...]", help="Outbox IDs, as shown by `quorate outbox list`.", show_default=False),
+    typer.Argument(metavar="ID", help="Outbox IDs, as shown by `quorate outbox list`.", show_default=False),
 ]
 AllOption = Annotated[bool, typer.Option("--all", help="Select all refused tasks.")]
 

@@ -52,11 +52,10 @@ TimeoutOption = Annotated[float, duration_option("--timeout", "How long to wait,
 WhoOption = Annotated[str | None, typer.Option("--who", help="Name to record for this change. Default: USER@HOST.")]
 KeyArgument = Annotated[int, typer.Argument(min=1, max=2**63 - 1, help="Key of the task.", show_default=False)]
 KeysArgument = Annotated[
-    list[int], typer.Argument(min=1, max=2**63 - 1, metavar="KEY...", help="Keys of the tasks.", show_default=False)
+    list[int], typer.Argument(min=1, max=2**63 - 1, metavar="KEY", help="Keys of the tasks.", show_default=False)
 ]
 SomeKeysArgument = Annotated[
-    list[int] | None,
-    typer.Argument(min=1, max=2**63 - 1, metavar="[KEY...]", help="Keys of the tasks.", show_default=False),
+    list[int] | None, typer.Argument(min=1, max=2**63 - 1, metavar="KEY", help="Keys of the tasks.", show_default=False)
 ]
 YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")]
 

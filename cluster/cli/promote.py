@@ -20,7 +20,7 @@ CHANGE_S = 30.0  # of each vote
 def promote(
     client: Client,
     nodes: Annotated[
-        list[str], typer.Argument(metavar="HOST:PORT...", help="The --listen address of each node to promote.")
+        list[str], typer.Argument(metavar="HOST:PORT", help="The --listen address of each node to promote.")
     ],
     instead_of: Annotated[
         str, typer.Option("--instead-of", metavar="HOST:PORT", help="A voter to replace, whether or not it is running.")

@@ -28,7 +28,7 @@ def tasks(
     keys: Annotated[
         list[int] | None,
         typer.Argument(
-            min=1, max=2**63 - 1, metavar="[KEY...]", help="Only runs of the tasks with these keys.", show_default=False
+            min=1, max=2**63 - 1, metavar="KEY", help="Only runs of the tasks with these keys.", show_default=False
         ),
     ] = None,
     handler: HandlerOption = "",
