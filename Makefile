@@ -15,7 +15,7 @@ MINUTES ?= 2
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: pictures proto coverage simulate chaos matrix contract java demo test test-long check format bench lock clean
+.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test test-long check format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -33,7 +33,8 @@ test: $(VENV)/.installed
 	@echo "== format, lint, types"
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
-	@$(BIN)/mypy
+	@$(BIN)/mypy -p quorate -p docs
+	@$(MAKE) --no-print-directory docs
 	@echo "== what only computes, on two cores: units, properties"
 	@$(BIN)/python -m pytest -n 2 -m "unit and not slow" $(TESTS) || test $$? = 5  # 5: TESTS contains no unit tests
 	@echo "== real processes and a real broker, two files at a time; they mostly wait, and leave time for whole clusters in virtual time"
@@ -48,7 +49,7 @@ test-long: $(VENV)/.installed
 check: $(VENV)/.installed
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
-	@$(BIN)/mypy
+	@$(BIN)/mypy -p quorate -p docs
 	@$(BIN)/python -m pytest -m unit $(TESTS)
 
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
@@ -72,6 +73,17 @@ matrix: $(VENV)/.installed
 # Run the contract tests on every kind of runner and update the table in docs/use/languages.md.
 contract: $(VENV)/.installed
 	@$(BIN)/python -m tests.contracts.runners $(ARGS)
+
+# Regenerate the pages in docs/reference from the source. A unit test checks that they are current.
+reference: $(VENV)/.installed
+	@$(BIN)/python -m docs.tooling.reference
+
+# Build the manual as a searchable site. A broken link or anchor, or a page that docs/conf.py does not list, fails the build.
+# It starts from scratch, because an incremental build does not check the links of unchanged pages.
+docs: $(VENV)/.installed
+	@echo "== manual: build/docs/index.html"
+	@rm -rf build/docs build/doctrees
+	@$(BIN)/python -m sphinx --quiet --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs
 
 # Regenerate the gRPC code. The sed commands move its imports under `quorate` and remove protoc's version checks, because the code
 # works with every version that pyproject.toml allows (tests/integration/test_installed.py).
@@ -105,7 +117,7 @@ format: $(VENV)/.installed
 
 lock: $(VENV)/.installed
 	@$(PIP) install uv || $(NO_NETWORK)
-	@$(BIN)/uv pip compile -q --universal --no-strip-extras --generate-hashes --no-header --extra broker --extra dev --python-version 3.11 pyproject.toml -o requirements.lock
+	@$(BIN)/uv pip compile -q --universal --no-strip-extras --generate-hashes --no-header --extra broker --extra dev --extra docs --python-version 3.11 pyproject.toml -o requirements.lock
 
 clean:
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage build dist

@@ -42,7 +42,7 @@ def render(results: Results) -> str:
 def _of_guarantee(guarantee: Guarantee, results: Results) -> str:
     faults = " | ".join(fault.value for fault in Fault)
     lines = [
-        f"\n### {guarantee.value}\n",
+        f"\n## {guarantee.value}\n",
         f"| point | what has happened | {faults} | decided in |",
         "|---" * (len(Fault) + 3) + "|",
         *(_row(point, guarantee, results) for point in POINTS if guarantee in point.guarantees),

@@ -1,0 +1,93 @@
+"""Sphinx configuration for `make docs`. The source directory is the repository's root, and every warning is an error."""
+
+import sys
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+sys.path.insert(0, str(ROOT))
+
+project = "Quorate"
+release = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"]
+extensions = ["myst_parser", "docs.tooling.site"]
+
+root_doc = "docs/index"
+source_suffix = {".md": "markdown"}
+include_patterns = ["*.md", "docs/**.md", "bench/README.md"]
+exclude_patterns = [".*", "build", "dist", "quorate"]
+
+# The sidebar: parent page -> caption -> child pages, relative to the parent. A page that is missing here fails the build.
+navigation = {
+    "docs/index": {
+        "Getting started": ["Overview </README>", "install", "tutorial", "comparison", "glossary"],
+        "Using Quorate": [
+            "use/handlers",
+            "use/submitting",
+            "use/guarantees",
+            "use/checks",
+            "use/retries",
+            "use/deduplication",
+            "use/delays-and-schedules",
+            "use/cancellation",
+            "use/outbox",
+            "use/testing",
+            "use/celery",
+            "use/languages",
+            "use/tracing",
+            "use/embedding",
+        ],
+        "Operating a cluster": [
+            "operate/production-checklist",
+            "operate/nodes",
+            "operate/deployment",
+            "operate/membership",
+            "operate/authentication",
+            "operate/kafka",
+            "operate/topics",
+            "operate/upgrades",
+            "operate/backups",
+            "operate/deploying-handlers",
+            "operate/limits",
+            "operate/dead-letter-queue",
+            "operate/web-ui",
+            "operate/monitoring",
+            "operate/troubleshooting",
+            "operate/chaos-testing",
+            "/SECURITY",
+        ],
+        "Reference": [
+            "reference/python-api",
+            "reference/exceptions",
+            "reference/cli",
+            "reference/settings",
+            "/CHANGELOG",
+        ],
+        "Developing Quorate": [
+            "/CONTRIBUTING",
+            "develop/architecture",
+            "develop/life-of-a-task",
+            "develop/scheduling",
+            "develop/consensus",
+            "develop/regions",
+            "develop/extending",
+            "decisions/README",
+            "develop/failure-matrix",
+            "develop/chaos-runs",
+            "develop/chaos",
+            "develop/figures",
+            "/bench/README",
+        ],
+    },
+    "docs/reference/python-api": {"": ["api-*"]},
+    "docs/decisions/README": {"": ["0*"]},
+}
+
+myst_heading_anchors = 6
+smartquotes = False  # It would turn the two hyphens of a flag into a dash.
+highlight_language = "none"
+suppress_warnings = ["misc.highlighting_failure"]  # Examples may contain `...` or placeholders.
+
+html_theme = "furo"
+html_title = f"Quorate {release}"
+html_show_copyright = False
+html_use_index = False

@@ -1,0 +1,138 @@
+"""Find the public Python API in the source: the exported names, and the types that their signatures mention."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import griffe
+from griffe import Attribute, Class, Expr, ExprCall, ExprName, Function, Module, Object
+
+ROOT = Path(__file__).parents[2]
+MODULES = ("quorate", "quorate.testing", "quorate.checks", "quorate.outbox")
+# These contribute their exceptions, and the types that appear in a documented signature.
+PACKAGES = ("quorate.cluster", "quorate.consensus", "quorate.executor")
+# No package exports the types in these modules, but clients accept or return them.
+CLIENT_TYPES = (
+    "quorate.cluster.client.async_client",
+    "quorate.cluster.client.client",
+    "quorate.cluster.client.new_tasks",
+    "quorate.cluster.client.schedule_calls",
+    "quorate.cluster.outbox.outbox",
+    "quorate.cluster.values.schedule",
+    "quorate.cluster.values.task",
+    "quorate.cluster.values.views",
+)
+
+
+@cache
+def package() -> Module:
+    """Parse the source of `quorate`, without importing it."""
+    loaded = griffe.load("quorate", search_paths=[ROOT], allow_inspection=False)
+    assert isinstance(loaded, Module)
+    return loaded
+
+
+def find(path: str) -> Object | None:
+    """Return the definition of a dotted name, or `None` if it is defined outside Quorate."""
+    try:
+        found = package().modules_collection[path]
+        target: Object = found.final_target if found.is_alias else found
+    except (KeyError, griffe.AliasResolutionError):
+        return None
+    return target
+
+
+@cache
+def exports(modules: tuple[str, ...]) -> dict[Object, str]:
+    """Map each exported object to its import path in the first of the modules that exports it."""
+    found: dict[Object, str] = {}
+    for path in modules:
+        module = find(path)
+        assert isinstance(module, Module)
+        for name in module.exports or ():
+            target = find(f"{module.path}.{name}")
+            assert target is not None, f"{path}.{name} is in __all__, but is not imported"
+            if not target.is_module:
+                found.setdefault(target, f"{path}.{name}")
+    return found
+
+
+@cache
+def public_api() -> dict[Object, str]:
+    """Map each documented class, function and type alias to its import path."""
+    names = exports(MODULES + PACKAGES)
+    pending = [*exports(MODULES), *filter(is_exception, names)]
+    found: dict[Object, str] = {}
+    while pending:
+        one = pending.pop()
+        if one not in found:
+            found[one] = names.get(one, one.path)
+            with_aliases = one.is_attribute or one in exports(MODULES)
+            pending += [
+                each
+                for each in _mentioned(one)
+                if each in names or each.module.path in CLIENT_TYPES or (each.is_attribute and with_aliases)
+            ]
+    return dict(sorted(found.items(), key=lambda item: (item[1].rpartition(".")[2].lower(), item[1])))
+
+
+def is_exception(one: Object) -> bool:
+    """Return whether the object is an exception class."""
+    return isinstance(one, Class) and any(
+        str(base).endswith(("Exception", "Error")) for each in (one, *one.mro()) for base in each.bases
+    )
+
+
+def members(owner: Class) -> list[Object]:
+    """Return the public members of a class, except those that it inherits from an exported class."""
+    exported = exports(MODULES + PACKAGES)
+    found: dict[str, Object] = {}
+    for each in (owner, *(base for base in owner.mro() if base not in exported)):
+        for name, member in each.members.items():
+            if isinstance(member, Object) and not name.startswith("_"):
+                found.setdefault(name, member)
+    return list(found.values())
+
+
+def is_callable_or_property(member: Object) -> bool:
+    """Return whether a member of a class is defined with `def`, and so needs a docstring."""
+    return member.is_function or "property" in member.labels
+
+
+def constructor(owner: Class) -> Function | None:
+    """Return the `__init__` method that the class defines or inherits from another class of Quorate."""
+    candidates = (each.members.get("__init__") for each in (owner, *owner.mro()))
+    return next((one for one in candidates if isinstance(one, Function)), None)
+
+
+def _mentioned(one: Object) -> Iterator[Object]:
+    """Yield Quorate's classes and type aliases that appear in the object's signatures."""
+    for expression in _annotations(one):
+        for part in expression.iterate(flat=True) if isinstance(expression, Expr) else ():
+            target = find(part.canonical_path) if isinstance(part, ExprName) else None
+            if target is None or target.name.startswith("_"):
+                continue
+            is_alias = isinstance(target, Attribute) and not isinstance(target.value, ExprCall)  # A call is a TypeVar.
+            if target.is_class or is_alias:
+                yield target
+
+
+def _annotations(one: Object) -> Iterator[str | Expr | None]:
+    if isinstance(one, Function):
+        for variant in (one, *(one.overloads or ())):
+            yield variant.returns
+            yield from (parameter.annotation for parameter in variant.parameters)
+    elif isinstance(one, Attribute):
+        if one.parent is not None and one.parent.is_module:
+            yield one.value
+        elif one.annotation is None and isinstance(one.value, ExprCall):
+            yield one.value.function  # The type of `self.schedules = ScheduleCalls(...)`
+        else:
+            yield one.annotation
+    elif isinstance(one, Class):
+        yield from one.bases
+        for member in (*members(one), constructor(one)):
+            if member is not None:
+                yield from _annotations(member)

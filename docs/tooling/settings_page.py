@@ -1,0 +1,85 @@
+"""Generate the reference of node settings, task options and environment variables from their definitions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import MISSING, fields
+
+from docs.tooling import markdown
+from docs.tooling.cli_page import commands, default_of, parameters
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.task import TASK_OPTIONS
+
+# The variables that no flag declares. A test fails if the source reads one that the page does not list.
+VARIABLES = {
+    "QUORATE_API": "Comma-separated API addresses of the nodes, for clients and commands that are given none.",
+    "QUORATE_TOKEN": "API token of a client. See [authentication](../operate/authentication.md).",
+    "QUORATE_CA": "Path of the CA certificate with which a client verifies the nodes. Setting it enables TLS.",
+    "QUORATE_CERTIFICATE": "Path of a client certificate. Its private key is next to it, with the suffix `.key`.",
+    "QUORATE_KAFKA_<PROPERTY>": "A Kafka client property: `QUORATE_KAFKA_SASL_USERNAME` sets `sasl.username`. "
+    "See [Kafka](../operate/kafka.md).",
+    "QUORATE_WORKERS_TOKEN": "Token that authenticates remote workers. Set it on the node and on its workers.",
+    "QUORATE_HTTP_AUTHORIZATION_<NAME>": "`Authorization` header that a node sends to the HTTP service `NAME`.",
+    "QUORATE_CACHE": "Directory for the downloads of the development broker. Default: `~/.cache/quorate`.",
+}
+
+
+def settings_page() -> str:
+    """Return the text of the page."""
+    return markdown.page("Settings reference", [*_node_settings(), *_task_options(), *_variables()])
+
+
+def _node_settings() -> Iterator[str]:
+    yield "## Node settings"
+    yield markdown.paragraph(
+        "These settings configure [`quorate node`](cli.md#quorate-node). A flag overrides the environment variable, which "
+        "overrides the key in the TOML file given with `--config`. In Python, pass the TOML key as a keyword argument to "
+        "[`NodeSettings`](api-node.md#quoratenodesettings-class)."
+    )
+    options = {one.name: one for one in parameters(dict(commands())["quorate node"])}
+    for one in fields(NodeSettings):
+        if "help" not in one.metadata:
+            continue
+        option, unit = options[one.name], " seconds" if one.name.endswith("_s") else ""
+        default = "false" if one.default is False else default_of(one.default)
+        facts = [f"Flag `{option.opts[0]}`, environment variable `{option.envvar}`, TOML key `{one.name}`."]
+        if one.default is MISSING:
+            facts.append("Required.")
+        elif default:
+            facts.append(f"Default: `{default}`{unit}.")
+        elif "default" not in one.metadata["help"].lower():
+            facts.append("Default: not set.")
+        if choices := one.metadata.get("one_of"):
+            facts.append(f"Values: {', '.join(f'`{default_of(choice)}`' for choice in choices)}.")
+        if limits := one.metadata.get("between"):
+            facts.append(f"Range: {' to '.join(map(default_of, limits))}{unit}.")
+        yield f"### `{one.name}`"
+        yield markdown.paragraph(markdown.inline(one.metadata["help"]))
+        yield markdown.bullets(facts)
+
+
+def _task_options() -> Iterator[str]:
+    yield "## Task options"
+    yield markdown.paragraph(
+        "Set these for one task with `client.options(...).submit(...)`, as described in "
+        "[submitting tasks](../use/submitting.md). Durations are in seconds. For the options of a handler, see "
+        "[`@handler`](api-handlers.md#quoratehandler)."
+    )
+    items = []
+    for one in TASK_OPTIONS:
+        name = "at" if one.name == "at_ms" else one.name  # Callers pass a datetime, which is stored in milliseconds.
+        default = f" Default: `{one.default!r}`." if one.default else ""
+        items.append(f"`{name}`: {markdown.inline(one.metadata['help'])}{default}")
+    yield markdown.bullets(items)
+
+
+def _variables() -> Iterator[str]:
+    yield "## Other environment variables"
+    yield markdown.bullets(f"`{name}`: {meaning}" for name, meaning in VARIABLES.items())
+    yield "These variables replace a flag of a command other than `quorate node`:"
+    uses: dict[str, list[str]] = {}
+    for path, command in commands():
+        for one in parameters(command):
+            if one.envvar and path != "quorate node":
+                uses.setdefault(one.envvar, []).append(f"[`{path} {one.opts[0]}`](cli.md#{markdown.anchor(path)})")
+    yield markdown.bullets(f"`{name}`: {', '.join(links)}" for name, links in sorted(uses.items()))
