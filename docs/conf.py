@@ -91,3 +91,4 @@ html_theme = "furo"
 html_title = f"Quorate {release}"
 html_show_copyright = False
 html_use_index = False
+html_search_scorer = str(ROOT / "docs" / "tooling" / "search_scorer.js")

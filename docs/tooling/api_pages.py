@@ -11,7 +11,15 @@ from typing import Any
 from griffe import Class, Docstring, DocstringSection, DocstringSectionKind, Object
 
 from docs.tooling import markdown
-from docs.tooling.public_api import constructor, is_callable_or_property, is_exception, members, public_api
+from docs.tooling.public_api import (
+    MODULES,
+    constructor,
+    exports,
+    is_callable_or_property,
+    is_exception,
+    members,
+    public_api,
+)
 from docs.tooling.signatures import signature
 
 EXCEPTIONS = "exceptions.md"
@@ -30,6 +38,8 @@ PAGES = {
     "api-key-service.md": ("Key service API", ("quorate.consensus",)),
     "api-views.md": ("Cluster views and filters", ("quorate",)),
 }
+# Applications receive these objects and never create them, so their constructors are not shown.
+_RECEIVED = {"AsyncTaskGroup", "AsyncTaskHandle", "Context", "TaskGroup", "TaskHandle"}
 _LISTS = {
     DocstringSectionKind.parameters: "Parameters",
     DocstringSectionKind.other_parameters: "Keyword parameters",
@@ -117,8 +127,10 @@ def _entry(one: Object) -> Iterator[str]:
     sections = _sections(one.docstring)
     if isinstance(one, Class) and (initializer := constructor(one)) is not None:
         sections += _sections(initializer.docstring)
-    # A class without documented parameters is only returned by the API, so its constructor is not shown.
-    with_constructor = any(section.kind is DocstringSectionKind.parameters for section in sections)
+    has_parameters = any(section.kind is DocstringSectionKind.parameters for section in sections)
+    with_constructor = has_parameters or (
+        one in exports(MODULES) and not is_exception(one) and one.name not in _RECEIVED
+    )
     yield f"## {_heading(one)}"
     yield markdown.code(signature(one, _name(one), with_constructor=with_constructor), "python")
     if bases := _bases(one):

@@ -87,9 +87,10 @@ def is_exception(one: Object) -> bool:
 
 def members(owner: Class) -> list[Object]:
     """Return the public members of a class, except those that it inherits from an exported class."""
-    exported = exports(MODULES + PACKAGES)
+    exported = [base for base in owner.mro() if base in exports(MODULES + PACKAGES)]
+    listed_elsewhere = {each for base in exported for each in (base, *base.mro())}
     found: dict[str, Object] = {}
-    for each in (owner, *(base for base in owner.mro() if base not in exported)):
+    for each in (owner, *(base for base in owner.mro() if base not in listed_elsewhere)):
         for name, member in each.members.items():
             if isinstance(member, Object) and not name.startswith("_"):
                 found.setdefault(name, member)

@@ -49,6 +49,7 @@ def test_links_that_leave_the_docs_folder_work_in_the_site(tmp_path: Path) -> No
     assert 'href="../CHANGELOG.html#version-1"' in page
     assert "folder" in page
     assert "url=docs/index.html" in (site / "index.html").read_text(encoding="utf-8")
+    assert "titleBonus" in (site / "_static" / "language_data.js").read_text(encoding="utf-8")
     assert "backpressur" in (site / "searchindex.js").read_text(encoding="utf-8")
 
 
