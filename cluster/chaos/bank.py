@@ -69,7 +69,7 @@ def _address_of(database: str, schema: str) -> str:
             raise ValueError
         given = {"connect_timeout": CONNECT_S} | psycopg.conninfo.conninfo_to_dict(database)
     except (ValueError, psycopg.Error):
-        raise SettingsError("--database is no URL of PostgreSQL: give postgresql://user@host/name") from None
+        raise SettingsError("--database is not a PostgreSQL URL: use the form postgresql://user@host/name") from None
     options = f"{given.pop('options', '')} -c search_path={schema} -c lock_timeout={BUSY_S}s"
     return str(psycopg.conninfo.make_conninfo(**given, options=options.strip()))
 
@@ -80,7 +80,9 @@ def _remove(address: str, schema: str) -> None:
         with psycopg.connect(address) as connection:
             connection.execute(f"DROP SCHEMA {schema} CASCADE")
     except psycopg.Error as error:
-        raise Unavailable(f"the schema {schema} is still on your server, remove it: {_words(error)}") from None
+        raise Unavailable(
+            f"the test schema {schema} could not be dropped, so drop it manually: {_words(error)}"
+        ) from None
 
 
 def make_file(path: Path, balances: dict[int, int] | None = None, transfers: Iterable[Transfer] = ()) -> None:
@@ -123,7 +125,7 @@ def read_bank(address: str) -> tuple[dict[int, int], list[Transfer]]:
             names = ("number", "key", "at_s", "source", "target", "cents")
             return balances, [Transfer(**dict(zip(names, row, strict=True))) for row in rows.fetchall()]
     except Exception as error:  # of either driver
-        raise Unavailable(f"the accounts could not be read: {_words(error)}") from error
+        raise Unavailable(f"the test accounts could not be read: {_words(error)}") from error
 
 
 def shown(url: str) -> str:
@@ -139,5 +141,5 @@ def _psycopg() -> Any:
     try:
         import psycopg
     except ImportError:
-        raise SettingsError("--database needs the driver psycopg: pip install 'psycopg[binary]'") from None
+        raise SettingsError("--database needs the psycopg driver: pip install 'psycopg[binary]'") from None
     return psycopg

@@ -126,4 +126,4 @@ class SpoilDisk:
 
 def _require_minority(site: Site, names: Sequence[str]) -> None:
     if 2 * len(names) >= len(site.names):
-        raise NothingToStrike("the ledger would be lost with it: only a minority may lose its disks")
+        raise NothingToStrike("this fault would destroy the ledger; only a minority of the nodes may lose their disks")

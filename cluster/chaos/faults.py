@@ -238,7 +238,7 @@ class UseUpDescriptors:
 
     def begin(self, site: Site, names: Sequence[str]) -> None:
         if not {view.name for view in site.views()}.issuperset(names):
-            raise NothingToStrike(f"{', '.join(names)} is still starting, which no program can without them")
+            raise NothingToStrike(f"{', '.join(names)} is still starting and could not finish without these resources")
         for name in names:
             site.limit_descriptors(name)
         site.network.reset(names)

@@ -62,7 +62,7 @@ def _fault_lines(faults: Sequence[Struck]) -> list[Line]:
     lines: list[Line] = []
     for fault in faults:
         hit = f" ({', '.join(fault.names)})" if fault.names else ""
-        for at_s, word in ((fault.began_s, "begins"), (fault.ended_s, "has ended")):
+        for at_s, word in ((fault.began_s, "started"), (fault.ended_s, "ended")):
             moment = datetime.fromtimestamp(at_s).strftime("%Y-%m-%d %H:%M:%S,%f")[:-3]
             lines.append((moment, f"FAULT   {moment} {fault.kind}{hit} {word}\n"))
     return lines

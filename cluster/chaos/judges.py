@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from quorate.cluster.chaos.history import Accepted, Effect, History, Struck, Transfer, Work
 from quorate.cluster.values.task import Cancellation, TaskState
@@ -67,7 +68,7 @@ def find_lost(history: History) -> list[Breach]:
         else:
             is_lost = one.key not in seen
         if is_lost:
-            what = f"task {one.key} ({one.work.value}) was accepted and never had its effect; the cluster calls it {state.value}"
+            what = f"task {one.key} ({one.work.value}) was accepted but never took effect; its state is {state.value}"
             breaches.append(Breach(what=what, keys=(one.key,)))
     return breaches
 
@@ -81,7 +82,7 @@ def find_passed_early(history: History) -> list[Breach]:
         stop = bisect_right(samples, first_run.get(one.key, math.inf), key=lambda sample: sample.ended_s)
         passed = next((sample for sample in samples[first:stop] if one.key not in sample.open_keys), None)
         if passed is not None and one.work not in MAY_LEAVE_NO_MARK:
-            what = f"task {one.key} ({one.work.value}) had not run at {passed.ended_s:.3f}, and offsets had passed its records"
+            what = f"task {one.key} ({one.work.value}) had not run at time {passed.ended_s:.3f}, but committed offsets had passed it"
             breaches.append(Breach(what=what, keys=(one.key,)))
     return breaches
 
@@ -89,7 +90,7 @@ def find_passed_early(history: History) -> list[Breach]:
 def find_doubled_transfers(history: History) -> list[Breach]:
     rows = Counter(transfer.key for transfer in history.transfers)
     return [
-        Breach(what=f"transfer {key} was carried out {count} times", keys=(key,))
+        Breach(what=f"transfer {key} was executed {count} times", keys=(key,))
         for key, count in rows.items()
         if count > 1
     ]
@@ -102,20 +103,20 @@ def find_wrong_balances(history: History) -> list[Breach]:
         expected[transfer.source] = expected.get(transfer.source, 0) - transfer.cents
         expected[transfer.target] = expected.get(transfer.target, 0) + transfer.cents
     breaches = [
-        Breach(what=f"account {account} has {history.balances.get(account)} cents, and its transfers leave {cents}")
+        Breach(what=f"account {account} has {history.balances.get(account)} cents, but its transfers add up to {cents}")
         for account, cents in sorted(expected.items())
         if history.balances.get(account) != cents
     ]
     total, opening = sum(history.balances.values()), history.opening_cents * len(history.balances)
     if total != opening:
-        breaches.append(Breach(what=f"all accounts together have {total} cents, and had {opening}"))
+        breaches.append(Breach(what=f"the total balance is {total} cents, but was {opening} at the start"))
     return breaches
 
 
 def find_repeated_at_most_once(history: History) -> list[Breach]:
     runs = Counter(effect.key for effect in history.effects if effect.work is Work.AT_MOST_ONCE)
     return [
-        Breach(what=f"at-most-once task {key} was begun {count} times", keys=(key,))
+        Breach(what=f"at-most-once task {key} was started {count} times", keys=(key,))
         for key, count in runs.items()
         if count > 1
     ]
@@ -125,7 +126,7 @@ def find_doubled_slow(history: History) -> list[Breach]:
     """Their check keeps no second effect out: only the cluster does, which never lets two attempts run at once."""
     runs = Counter(effect.key for effect in history.effects if effect.work is Work.SLOW)
     return [
-        Breach(what=f"slow exactly-once task {key} had its effect {count} times", keys=(key,))
+        Breach(what=f"slow exactly-once task {key} took effect {count} times", keys=(key,))
         for key, count in runs.items()
         if count > 1
     ]
@@ -138,7 +139,9 @@ def find_split_unique_values(history: History) -> list[Breach]:
         if one.unique:
             keys[one.unique].add(one.key)
     return [
-        Breach(what=f"the unique value {value!r} became {len(found)} tasks: {sorted(found)}", keys=tuple(sorted(found)))
+        Breach(
+            what=f"the unique value {value!r} created {len(found)} tasks: {sorted(found)}", keys=tuple(sorted(found))
+        )
         for value, found in keys.items()
         if len(found) > 1
     ]
@@ -168,7 +171,7 @@ def find_run_though_cancelled(history: History) -> list[Breach]:
     """A node that the others have given up, as it was cut off for so long, may still begin what it has in hand."""
     long_faults = [fault for fault in history.faults if fault.ended_s - fault.began_s >= GIVEN_UP_S]
     return [
-        Breach(what=f"task {effect.key} ran {effect.at_s:.3f}, and had been cancelled", keys=(effect.key,))
+        Breach(what=f"task {effect.key} ran at time {effect.at_s:.3f}, although it was cancelled", keys=(effect.key,))
         for effect in history.effects
         if effect.key in history.cancelled
         and not any(fault.began_s + GIVEN_UP_S <= effect.at_s <= fault.ended_s + BACK_S for fault in long_faults)
@@ -184,7 +187,7 @@ def find_over_limit(history: History) -> list[Breach]:
     for at_s, change, key in moments:
         running += change
         if change > 0 and running > history.limit:
-            what = f"{running} limited tasks ran at {at_s:.3f}, and {history.limit} may"
+            what = f"{running} tasks ran concurrently at time {at_s:.3f}, but the limit is {history.limit}"
             breaches.append(Breach(what=what, keys=(key,)))
     return breaches
 
@@ -192,16 +195,16 @@ def find_over_limit(history: History) -> list[Breach]:
 def find_wrong_firings(history: History) -> list[Breach]:
     """Each second from the first to the last has one run, and the cluster knows of as many."""
     if history.fired is None:
-        return [Breach(what=f"the schedule did not answer {history.bound_s:g} s after the last fault")]
+        return [Breach(what=f"the schedule could not be read within {history.bound_s:g} s of the last fault")]
     runs = Counter(effect.number for effect in history.effects if effect.work is Work.SCHEDULED)
     seconds = range(min(runs), max(runs) + 1, 1000) if runs else range(0)
     breaches = [
-        Breach(what=f"the schedule ran {runs[at_ms]} times for {at_ms / 1000:.3f}")
+        Breach(what=f"the schedule ran {runs[at_ms]} times for the firing at {at_ms / 1000:.3f}")
         for at_ms in sorted({*seconds, *runs})
         if runs[at_ms] != 1 or at_ms not in seconds
     ]
     if len(runs) != history.fired:
-        breaches.append(Breach(what=f"the schedule fired {history.fired} times, and {len(runs)} of them ran"))
+        breaches.append(Breach(what=f"the schedule fired {history.fired} times, but {len(runs)} firings ran"))
     return breaches
 
 
@@ -209,9 +212,10 @@ def find_wrong_orders(history: History) -> list[Breach]:
     """A task in a transaction runs when that was committed, and only then."""
     ran = _orders_run(history)
     owed = history.committed - ran - _orders_at_risk(history)
-    lost = [Breach(what=f"order {number} was committed, and its task never ran") for number in owed]
+    lost = [Breach(what=f"order {number} was committed, but its task never ran") for number in owed]
     early = [
-        Breach(what=f"the task of order {number} ran, which was rolled back") for number in ran & history.rolled_back
+        Breach(what=f"the task of order {number} ran, although the order was rolled back")
+        for number in ran & history.rolled_back
     ]
     return lost + early
 
@@ -228,10 +232,10 @@ def find_wrong_own(history: History) -> list[Breach]:
         if one.work is not Work.YOURS:
             continue
         if not count and history.states.get(one.key) is TaskState.DONE:
-            what = f"your task {one.key} (submit {one.number}) is done, and your witness knows nothing of it"
+            what = f"your task {one.key} (submit {one.number}) is done, but --witness shows no effect for it"
             breaches.append(Breach(what=what, keys=(one.key,)))
         elif count > 1 and history.own_guarantee is not Guarantee.AT_LEAST_ONCE:
-            what = f"your {history.own_guarantee} task {one.key} (submit {one.number}) had its effect {count} times"
+            what = f"your {history.own_guarantee} task {one.key} (submit {one.number}) took effect {count} times"
             breaches.append(Breach(what=what, keys=(one.key,)))
     return breaches
 
@@ -243,7 +247,7 @@ def find_unended(history: History) -> list[Breach]:
     if history.refused:
         breaches.append(Breach(what=history.refused))
     if not history.takes_tasks:
-        breaches.append(Breach(what=f"a submit had no answer {late}"))
+        breaches.append(Breach(what=f"a submit was still unanswered {late}"))
     breaches += [
         Breach(what=f"{fault.kind} ({', '.join(fault.names)}): {fault.trouble}")
         for fault in history.faults
@@ -258,31 +262,56 @@ def find_unended(history: History) -> list[Breach]:
     return breaches
 
 
+class Invariant(NamedTuple):
+    """The title that reports show for an invariant, and the checker that finds its violations."""
+
+    title: str
+    find: Callable[[History], list[Breach]]
+
+
 OWN = "your handler's effects are what it promises"
 OFFSETS = "offsets never pass a task that has not run"
-PROMISES: dict[str, Callable[[History], list[Breach]]] = {
-    "nothing that was accepted is lost": find_lost,
-    OFFSETS: find_passed_early,
-    "exactly-once transfers happen once": find_doubled_transfers,
-    "the sum of all accounts holds": find_wrong_balances,
-    "exactly-once tasks whose check only looks have one effect": find_doubled_slow,
-    "at-most-once tasks never run twice": find_repeated_at_most_once,
-    "a unique value is one task": find_split_unique_values,
-    "delayed tasks are never early": find_early,
-    "what is cancelled does not run": find_run_though_cancelled,
-    "a limit over all nodes holds": find_over_limit,
-    "a schedule fires once for each second": find_wrong_firings,
-    "tasks in transactions run if these are committed": find_wrong_orders,
-    OWN: find_wrong_own,
-    "the cluster is whole and all tasks have ended": find_unended,
-    "nothing is left behind or grows": find_leaks,
+# The names are keys in `--json` output and `--log` files, so they must not change.
+PROMISES: dict[str, Invariant] = {
+    "nothing that was accepted is lost": Invariant("No accepted task is lost", find_lost),
+    OFFSETS: Invariant("Committed offsets never pass a task that has not run", find_passed_early),
+    "exactly-once transfers happen once": Invariant("Exactly-once transfers happen once", find_doubled_transfers),
+    "the sum of all accounts holds": Invariant("Account balances match the transfers", find_wrong_balances),
+    "exactly-once tasks whose check only looks have one effect": Invariant(
+        "Slow exactly-once tasks with an observing check take effect once", find_doubled_slow
+    ),
+    "at-most-once tasks never run twice": Invariant("At-most-once tasks never run twice", find_repeated_at_most_once),
+    "a unique value is one task": Invariant(
+        "All submits with the same unique value create one task", find_split_unique_values
+    ),
+    "delayed tasks are never early": Invariant("Delayed tasks never run early", find_early),
+    "what is cancelled does not run": Invariant(
+        "A task that is cancelled before it starts never runs", find_run_though_cancelled
+    ),
+    "a limit over all nodes holds": Invariant("A cluster-wide concurrency limit is never exceeded", find_over_limit),
+    "a schedule fires once for each second": Invariant("A schedule runs once per firing", find_wrong_firings),
+    "tasks in transactions run if these are committed": Invariant(
+        "An outbox task runs if and only if its transaction commits", find_wrong_orders
+    ),
+    OWN: Invariant("Your handler's effects match its guarantee", find_wrong_own),
+    "the cluster is whole and all tasks have ended": Invariant(
+        "The cluster recovers and all tasks finish", find_unended
+    ),
+    "nothing is left behind or grows": Invariant(
+        "No node leaks processes, threads, file descriptors or memory", find_leaks
+    ),
 }
 
 
 def judge(history: History) -> dict[str, list[Breach]]:
     """Of each promise what broke it: nothing, if it was kept. A promise that had no witness is left out."""
     has_witness = {OWN: history.witnessed is not None, OFFSETS: bool(history.offset_samples)}
-    return {promise: find(history) for promise, find in PROMISES.items() if has_witness.get(promise, True)}
+    return {promise: one.find(history) for promise, one in PROMISES.items() if has_witness.get(promise, True)}
+
+
+def title_of(name: str) -> str:
+    """Return the title of an invariant, or the name itself if it comes from a log of another release."""
+    return PROMISES[name].title if name in PROMISES else name
 
 
 def recoveries(history: History) -> list[float]:

@@ -26,7 +26,7 @@ def grown(nodes: Mapping[str, psutil.Process]) -> list[str]:
             held = {
                 "open files and connections": (process.num_fds(), DESCRIPTORS_MAX),
                 "threads": (process.num_threads(), THREADS_MAX),
-                "processes under it": (len(process.children(recursive=True)), CHILDREN_MAX),
+                "child processes": (len(process.children(recursive=True)), CHILDREN_MAX),
                 "bytes of memory": (process.memory_info().rss, MEMORY_MAX),
             }
             said += [f"{name} has {count:,} {what}" for what, (count, most) in held.items() if count > most]
@@ -38,7 +38,7 @@ def left_behind(folder: Path) -> list[str]:
     deadline = time.monotonic() + END_S
     while (found := _started_in(folder)) and time.monotonic() < deadline:
         time.sleep(0.1)
-    return [f"process {process.pid} outlived the cluster" for process in found]
+    return [f"process {process.pid} was still running after the cluster stopped" for process in found]
 
 
 def _started_in(folder: Path) -> list[psutil.Process]:

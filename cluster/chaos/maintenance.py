@@ -37,15 +37,15 @@ def _roll(first: str, site: Site) -> None:
             return
         site.restart(name)
         if missing := site.await_whole(time.monotonic() + STEP_S):
-            raise Unavailable(f"{', '.join(missing)} not ready {STEP_S:g} s after {name} was restarted")
+            raise Unavailable(f"{', '.join(missing)} did not become ready within {STEP_S:g} s of restarting {name}")
 
 
 def _leave_and_join(name: str, site: Site) -> None:
     """Between the two changes the node works on without a vote."""
     peer, everybody = site.peers[name], set(site.peers.values())
     with Client(site.addresses, timeout_s=ATTEMPT_S) as client:
-        _change(lambda: client.remove_member(peer), everybody - {peer}, f"the removal of {name}", site)
-        _change(lambda: client.add_member(peer), everybody, f"the return of {name}", site)
+        _change(lambda: client.remove_member(peer), everybody - {peer}, f"removing member {name}", site)
+        _change(lambda: client.add_member(peer), everybody, f"adding member {name} again", site)
 
 
 def _change(ask: Callable[[], list[str]], expected: set[str], what: str, site: Site) -> None:
@@ -56,9 +56,11 @@ def _change(ask: Callable[[], list[str]], expected: set[str], what: str, site: S
             group = ask()
         except QuorateError as error:
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{what} was not done within {STEP_S:g} s: {error}") from None
+                raise Unavailable(f"{what} did not complete within {STEP_S:g} s: {error}") from None
             time.sleep(AGAIN_S)
             continue
         if set(group) != expected:
-            raise Unavailable(f"{what} left the group {', '.join(group)}, not {', '.join(sorted(expected))}")
+            raise Unavailable(
+                f"after {what}, the members are {', '.join(group)}; expected {', '.join(sorted(expected))}"
+            )
         return

@@ -29,7 +29,7 @@ class OffsetWatch:
         """Raises `Unavailable` if it had ended before: its judge would have seen only a part of the run."""
         self._thread.stop(STOP_S)
         if self._errors:
-            raise Unavailable(f"offsets could not be watched: {self._errors[0]!r}") from self._errors[0]
+            raise Unavailable(f"the committed offsets could not be read: {self._errors[0]!r}") from self._errors[0]
 
     def _run(self) -> None:
         with closing(UncommittedKeys(self._kafka, self._prefix)) as uncommitted:

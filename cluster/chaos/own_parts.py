@@ -42,7 +42,7 @@ def own_settings(file: Path) -> tuple[NodeSettings, list[str]]:
             taken[name] = parse_duration(found[name], name) if name.endswith("_s") else TAKEN[name](found[name])
         except (ValueError, Refused):
             number = "a whole number" if TAKEN[name] is int else "a number of seconds, or a duration such as 5m"
-            raise SettingsError(f"--config {file}: {name} is {found[name]!r}, and must be {number}") from None
+            raise SettingsError(f"--config {file}: {name} must be {number}, not {found[name]!r}") from None
     return replace(DEFAULTS, **taken).checked(), sorted({name.partition(".")[0] for name in found.keys() - TAKEN})
 
 
@@ -62,9 +62,11 @@ def own_handler(module: str, name: str) -> Handler:
     finally:
         executor.stop(0.0)
     if not declared:
-        raise SettingsError(f"--handlers {module} declares no handler: mark a function with @handler")
+        raise SettingsError(f"--handlers {module} declares no handler: decorate a function with @handler")
     if not name and len(declared) > 1:
-        raise SettingsError(f"--handlers {module} has several: choose by --task one of {', '.join(sorted(declared))}")
+        raise SettingsError(
+            f"--handlers {module} declares several handlers; choose one with --task: {', '.join(sorted(declared))}"
+        )
     if name and name not in declared:
         raise SettingsError(no_handler(name, declared))
     return declared[name or next(iter(declared))]

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from html import escape
 
 from quorate.cluster.chaos.history import Struck
-from quorate.cluster.chaos.judges import first_runs, recoveries
+from quorate.cluster.chaos.judges import first_runs, recoveries, title_of
 from quorate.cluster.chaos.verdict import Verdict
 
 BROKER = "broker"
@@ -49,7 +49,7 @@ def page_of(verdict: Verdict, command: str) -> str:
     order, history = verdict.order, verdict.history
     faults = "1 fault" if len(history.faults) == 1 else f"{len(history.faults)} faults"
     size = f"{faults} on {order.nodes} nodes and their broker, {len(history.accepted)} submits"
-    title = "Every promise was kept" if verdict.is_kept else "A promise was broken"
+    title = verdict.conclusion
     return f"""<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -57,13 +57,15 @@ def page_of(verdict: Verdict, command: str) -> str:
 <title>quorate chaos, seed {order.seed}: {title.lower()}</title>
 <style>{STYLE}</style>
 <h1>{title}</h1>
-<p>{size}. Again: <code>{escape(command)}</code></p>
+<p>{size}. To repeat this run: <code>{escape(command)}</code></p>
 {_promises(verdict)}
-<h2>Faults, and how long tasks waited</h2>
-<p class="dim">Above: what was struck, and for how long. Below: one dot a task, at the moment when it was accepted (a delayed
-one: when it was due); its height is the time until its first effect. Red rings: tasks that broke a promise.</p>
+<h2>Timeline of faults and task latency</h2>
+<p class="dim">The bars show the target and duration of each fault. Each dot is a task, placed at the time it was
+accepted, or at its due time if it was delayed. The height of a dot is the time until the task first took effect, on a
+logarithmic scale. Red rings mark tasks that violated an invariant.</p>
 <div class="chart">{_Chart(verdict).svg()}</div>
-<h2>The faults</h2>
+<h2>Faults</h2>
+<p class="dim">Recovery time runs from the end of a fault until all earlier tasks have run.</p>
 {_faults(verdict)}
 </html>
 """
@@ -72,10 +74,10 @@ one: when it was due); its height is the time until its first effect. Red rings:
 def _promises(verdict: Verdict) -> str:
     rows = []
     for promise, found in verdict.breaches.items():
-        word = '<td class="broken">broken' if found else "<td>kept"
+        word = '<td class="broken">Failed' if found else "<td>Passed"
         what = "<br>".join(escape(one.what) for one in found[:BREACHES_MAX])
-        more = f"<br>.. and {len(found) - BREACHES_MAX} more" if len(found) > BREACHES_MAX else ""
-        rows.append(f"<tr>{word}<td>{escape(promise)}<td>{what}{more}")
+        more = f"<br>... and {len(found) - BREACHES_MAX} more" if len(found) > BREACHES_MAX else ""
+        rows.append(f"<tr>{word}<td>{escape(title_of(promise))}<td>{what}{more}")
     return f"<table>{''.join(rows)}</table>"
 
 
@@ -87,7 +89,7 @@ def _faults(verdict: Verdict) -> str:
         f"<td>{escape(fault.maintenance)}<td>{escape(fault.trouble)}"
         for fault, wait_s in zip(history.faults, recoveries(history), strict=True)
     ]
-    head = "<tr><th>at<th>fault<th>hit<th>lasted<th>all earlier tasks had run after<th>meanwhile<th>"
+    head = "<tr><th>Start<th>Fault<th>Target<th>Duration<th>Recovery time<th>Maintenance<th>Error"
     return f"<table>{head}{''.join(rows)}</table>"
 
 
@@ -106,7 +108,7 @@ class _Chart:
     def svg(self) -> str:
         width, height = LEFT + self._width + RIGHT, self._bottom + 30
         parts = [*self._grid(), *(part for fault in self._history.faults for part in self._bars(fault)), *self._dots()]
-        return f'<svg width="{width:.0f}" height="{height}" role="img" aria-label="Faults and waits over time">{"".join(parts)}</svg>'
+        return f'<svg width="{width:.0f}" height="{height}" role="img" aria-label="Faults and task latency">{"".join(parts)}</svg>'
 
     def _x(self, at_s: float) -> float:
         return LEFT + self._width * min(1.0, max(0.0, (at_s - self._start_s) / self._length_s))

@@ -54,7 +54,7 @@ def source_in_hello(data: bytes) -> str | None:
     for message in reader.take(1):
         word = decode_handshake(message)
         if not isinstance(word, Hello):
-            raise ValueError(f"a connection began with {message['type']!r}, not with a hello")
+            raise ValueError(f"expected a hello as the first message of the connection, got {message['type']!r}")
         return word.own.node
     return None
 
@@ -209,7 +209,9 @@ class Proxy:
                 if reading.done():
                     data = reading.result()
                     if not data or len(more) > CHUNK_BYTES:
-                        raise ConnectionResetError("given up")
+                        raise ConnectionResetError(
+                            "the client disconnected or sent too much data while its connection was blocked"
+                        )
                     more += data
                     reading = asyncio.create_task(reader.read(CHUNK_BYTES))
             return more + (reading.result() if reading.done() else b"")

@@ -97,7 +97,7 @@ class Order:
         kinds = KINDS + (KINDS_OF_SEVERAL_BROKERS if self.brokers > 1 else ())
         if unknown := [word for word in self.only if not any(word in kind.name for kind in kinds)]:
             names = ", ".join(kind.name for kind in kinds)
-            raise SettingsError(f"--faults: no fault has {unknown[0]!r} in its name; there are: {names}")
+            raise SettingsError(f"--faults: no fault has {unknown[0]!r} in its name; available faults: {names}")
         return tuple(kind for kind in kinds if not self.only or any(word in kind.name for word in self.only))
 
 
@@ -205,10 +205,10 @@ def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[
             may_lose = order.settings.acks == "1" and isinstance(kinds[planned.kind], FailOver)
             faults.append(replace(struck, may_lose=may_lose))
             if struck.trouble:
-                tell(f"           no more faults: {struck.trouble}")
+                tell(f"           no further faults will be injected: {struck.trouble}")
                 break
         except NothingToStrike as error:
-            tell(f"           passed over: {error}")
+            tell(f"           fault skipped: {error}")
     return faults + _ended_alone(site)
 
 
@@ -218,7 +218,13 @@ def _ended_alone(site: Site) -> list[Struck]:
     excused = [name for name in ended if site.is_excused(name)]
     site.start(list(ended))
     return [
-        Struck(kind=ENDED_ALONE, names=(name,), began_s=now_s, ended_s=now_s, trouble=f"nobody had ended it: {said}")
+        Struck(
+            kind=ENDED_ALONE,
+            names=(name,),
+            began_s=now_s,
+            ended_s=now_s,
+            trouble=f"unexpected exit; last log line: {said}",
+        )
         for name, said in ended.items()
         if name not in excused
     ]
@@ -267,7 +273,7 @@ def _play(planned: Planned, kind: Fault, names: tuple[str, ...], site: Site) -> 
 
 def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects: Path, tell: Tell) -> History:
     """Waits until the cluster is whole and all tasks have ended, or `BOUND_S` are over."""
-    tell("the faults are over; waiting for all tasks to end")
+    tell("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + BOUND_S
     missing = site.await_whole(time.monotonic() + WHOLE_S)
     time.sleep(min(CALM_S, max(0.0, deadline - time.monotonic())))

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.chaos.judges import recoveries
+from quorate.cluster.chaos.judges import recoveries, title_of
 from quorate.cluster.chaos.verdict import Verdict
 from quorate.cluster.values.errors import SettingsError
 
@@ -53,7 +53,7 @@ def read_runs(file: Path) -> list[Run]:
         for number, line in enumerate(file.read_text(encoding="utf-8").splitlines(), 1):
             run = json.loads(line)
             if not (isinstance(run, dict) and "recoveries_s" in run):
-                raise ValueError(f"line {number} is not of a run")
+                raise ValueError(f"line {number} is not a run record")
             runs.append(run)
     except OSError as error:
         raise SettingsError(f"{file} cannot be read: {error.strerror}") from None
@@ -74,9 +74,9 @@ def summary_of(runs: Sequence[Run]) -> str:
     maintained = sum((Counter(run.get("maintenance", {})) for run in runs), Counter[str]())
     lines = [
         f"{len(runs)} runs, {hours:.1f} hours of faults, {tasks:,} tasks. {_broken(runs)}",
-        *(f"During {count} of the faults {what}." for what, count in sorted(maintained.items())),
+        *(f"Maintenance during {count} of the faults: {what}." for what, count in sorted(maintained.items())),
         "",
-        "| fault | times | recovery, p50 | p99 | longest |",
+        "| Fault | Count | Recovery p50 | Recovery p99 | Recovery maximum |",
         "|---|---|---|---|---|",
         *(_row(kind, by_kind[kind]) for kind in sorted(by_kind, key=lambda kind: (-len(by_kind[kind]), kind))),
         _row("all", waits),
@@ -87,10 +87,10 @@ def summary_of(runs: Sequence[Run]) -> str:
 def _broken(runs: Sequence[Run]) -> str:
     broken = Counter(promise for run in runs for promise in run["broken"])
     if not broken:
-        return "Every promise was kept."
+        return "All invariants held."
     seeds = ", ".join(str(run["seed"]) for run in runs if run["broken"])
-    found = "; ".join(f"{promise}: {count} runs" for promise, count in broken.items())
-    return f"Broken: {found} (seeds {seeds})."
+    found = "; ".join(f"{title_of(promise)} ({count} of {len(runs)} runs)" for promise, count in broken.items())
+    return f"Violated invariants: {found}. Seeds of the failed runs: {seeds}."
 
 
 def _row(kind: str, waits: Iterable[float]) -> str:

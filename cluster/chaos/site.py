@@ -179,7 +179,7 @@ class Site:
         deadline = time.monotonic() + LEDGER_S
         while running := [name for name in names if self._process(name) is not None]:
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{', '.join(running)} did not end within {LEDGER_S:g} s")
+                raise Unavailable(f"{', '.join(running)} did not exit within {LEDGER_S:g} s")
             self.start_excused(but=names)
             time.sleep(LOOK_S)
 
@@ -206,12 +206,12 @@ class Site:
         while not any(view.name == name and view.session is not None for view in self.views()):
             if name in self.ended():
                 if b"is damaged" not in log.read_bytes()[said_before:]:
-                    raise Unavailable(f"{name} ended and did not say that its ledger is damaged: {self.ended()[name]}")
+                    raise Unavailable(f"{name} exited without reporting its damaged ledger: {self.ended()[name]}")
                 self.remove_ledger(name)
                 self.start([name])
                 break
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{name} neither started nor ended within {LEDGER_S:g} s")
+                raise Unavailable(f"{name} neither started nor exited within {LEDGER_S:g} s")
             self.start_excused()
             time.sleep(LOOK_S)
         self.await_ledgers([name])
@@ -221,7 +221,9 @@ class Site:
         deadline = time.monotonic() + LEDGER_S
         while not {view.name for view in self.views() if view.session is not None}.issuperset(names):
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{', '.join(names)} did not get the ledger from the others within {LEDGER_S:g} s")
+                raise Unavailable(
+                    f"{', '.join(names)} did not copy the ledger from the other nodes within {LEDGER_S:g} s"
+                )
             self.start_excused()
             time.sleep(LOOK_S)
 

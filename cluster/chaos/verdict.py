@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.cluster.chaos.history import History
-from quorate.cluster.chaos.judges import Breach, judge, lost_with_brokers, recoveries
+from quorate.cluster.chaos.judges import Breach, judge, lost_with_brokers, recoveries, title_of
 from quorate.cluster.chaos.run import Order
 
 BREACHES_SHOWN = 5
@@ -26,6 +26,11 @@ class Verdict:
     @property
     def is_kept(self) -> bool:
         return not any(self.breaches.values())
+
+    @property
+    def conclusion(self) -> str:
+        """Return the result of the run as one sentence, without a final period."""
+        return "All invariants held" if self.is_kept else "An invariant was violated"
 
     def as_json(self) -> dict[str, Any]:
         """What `--json` prints."""
@@ -55,26 +60,27 @@ class Verdict:
     def as_text(self) -> str:
         """For a terminal."""
         values = self.as_json()
-        lines = [f"{'BROKEN' if found else 'kept':<7} {promise}" for promise, found in self.breaches.items()]
+        lines = [
+            f"{'FAILED' if found else 'passed':<7} {title_of(promise)}" for promise, found in self.breaches.items()
+        ]
         for promise, found in self.breaches.items():
-            lines += [f"  {promise}: {one.what}" for one in found[:BREACHES_SHOWN]]
+            lines += [f"  {title_of(promise)}: {one.what}" for one in found[:BREACHES_SHOWN]]
             if len(found) > BREACHES_SHOWN:
-                lines.append(f"  .. and {len(found) - BREACHES_SHOWN} more")
+                lines.append(f"  ... and {len(found) - BREACHES_SHOWN} more")
         for name in ("faults", "submits", "tasks"):
             counts = values[name]
             parts = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
             lines.append(f"{name}: {sum(counts.values())} ({parts})")
-        lines += [f"during {count} of the faults {what}" for what, count in values["maintenance"].items()]
+        lines += [f"maintenance during {count} of the faults: {what}" for what, count in values["maintenance"].items()]
         if values["lost_with_brokers"]:
             lines.append(
-                f"{values['lost_with_brokers']} tasks were lost with the last moments of a broker, as `--acks 1` allows"
+                f"{values['lost_with_brokers']} tasks were lost in a broker failover, which `--acks 1` allows; "
+                "use `--acks all` to prevent this"
             )
         if values["recovery_p50_s"] is not None:
             lines.append(
-                f"after a fault had ended, all earlier tasks had run within {values['recovery_p50_s']:.1f} s (p50), "
-                f"{values['recovery_longest_s']:.1f} s at most, with the faults that came meanwhile"
+                f"recovery time: p50 {values['recovery_p50_s']:.1f} s, maximum {values['recovery_longest_s']:.1f} s "
+                "(from the end of a fault until all earlier tasks had run, including delays from later faults)"
             )
-        lines.append(
-            f"seed {self.order.seed}: " + ("every promise was kept" if self.is_kept else "a promise was broken")
-        )
+        lines.append(f"seed {self.order.seed}: {self.conclusion.lower()}")
         return "\n".join(lines)

@@ -57,7 +57,7 @@ def _read(place: str) -> Counter[int]:
 def _numbers(lines: Iterable[str]) -> Iterable[int]:
     for number, line in enumerate(lines, 1):
         if not line.strip().isdecimal():
-            raise ValueError(f"line {number} is {line[:80]!r}, not the number of a submit")
+            raise ValueError(f"line {number} is {line[:80]!r}, but must be the sequence number of a submit")
         yield int(line)
 
 

@@ -28,7 +28,7 @@ def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
     ("module", "name", "said"),
     [
         ("nowhere", "chaos_append", "'nowhere' cannot be loaded"),
-        (HANDLERS, "", "choose by --task one of chaos_append, "),
+        (HANDLERS, "", "choose one with --task: chaos_append, "),
         (HANDLERS, "chaos_apend", "chaos_append"),
         ("json", "", "no handler"),
     ],

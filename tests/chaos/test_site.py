@@ -46,7 +46,7 @@ def test_no_fault_follows_a_maintenance_that_left_another_group(kafka, topic_pre
 
         [struck] = _strike(order, site, Submitter(site.addresses, None, tmp_path / "submits"), print)
 
-        assert "left the group" in struck.trouble
+        assert "the members are" in struck.trouble
     finally:
         site.close()
         cluster.down()

@@ -73,7 +73,7 @@ def test_what_a_service_answers(service: tuple[str, list[int]]) -> None:
         ("sqlite:///srv/shop.db", "names no column"),
         ("sqlite:///nowhere/shop.db#mails.number", "cannot be read"),
         ("http://ann:hush@127.0.0.1:1/sent", "cannot be read"),
-        (__file__, "not the number of a submit"),
+        (__file__, "must be the sequence number of a submit"),
     ],
 )
 def test_a_place_that_cannot_be_read_is_said_at_once(place: str, said: str) -> None:

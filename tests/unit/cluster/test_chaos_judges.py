@@ -83,9 +83,9 @@ def test_a_good_history_breaks_no_promise() -> None:
 
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
     [lost] = judge(replace(GOOD, witnessed={8: 1}))[OWN]
-    assert "task 7 (submit 7) is done, and your witness knows nothing" in lost.what
+    assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.what
     [doubled] = judge(replace(GOOD, witnessed={7: 2}, own_guarantee=Guarantee.AT_MOST_ONCE))[OWN]
-    assert "your at-most-once task 7 (submit 7) had its effect 2 times" in doubled.what
+    assert "your at-most-once task 7 (submit 7) took effect 2 times" in doubled.what
 
 
 def without(key: int) -> list[Effect]:
@@ -106,19 +106,19 @@ def without(key: int) -> list[Effect]:
         (
             replace(GOOD, transfers=[transfer(2), transfer(2)], balances={0: 86, 1: 114}),
             "exactly-once transfers happen once",
-            "transfer 2 was carried out 2 times",
+            "transfer 2 was executed 2 times",
         ),
-        (replace(GOOD, balances={0: 93, 1: 106}), "the sum of all accounts holds", "have 199 cents, and had 200"),
+        (replace(GOOD, balances={0: 93, 1: 106}), "the sum of all accounts holds", "is 199 cents, but was 200"),
         (replace(GOOD, balances={0: 92, 1: 108}), "the sum of all accounts holds", "account 0 has 92 cents"),
         (
             replace(GOOD, effects=[*GOOD.effects, effect(3, Work.AT_MOST_ONCE)]),
             "at-most-once tasks never run twice",
-            "task 3 was begun 2 times",
+            "task 3 was started 2 times",
         ),
         (
             replace(GOOD, effects=[*GOOD.effects, effect(9, Work.SLOW, 23.0)]),
             "exactly-once tasks whose check only looks have one effect",
-            "task 9 had its effect 2 times",
+            "task 9 took effect 2 times",
         ),
         (
             replace(
@@ -128,7 +128,7 @@ def without(key: int) -> list[Effect]:
                 states={**GOOD.states, 30: TaskState.DONE},
             ),
             "a unique value is one task",
-            "'v' became 2 tasks: [5, 30]",
+            "'v' created 2 tasks: [5, 30]",
         ),
         (
             replace(GOOD, effects=[*GOOD.effects, effect(6, Work.DELAYED, 12.9)]),
@@ -144,15 +144,19 @@ def without(key: int) -> list[Effect]:
         (
             replace(GOOD, effects=[*without(13), limited(13, 10.04, 10.1)]),
             "a limit over all nodes holds",
-            "2 limited tasks ran at 10.04",
+            "2 tasks ran concurrently at time 10.04",
         ),
-        (replace(GOOD, effects=without(21)), "a schedule fires once for each second", "ran 0 times for 5.000"),
-        (replace(GOOD, fired=4), "a schedule fires once for each second", "fired 4 times, and 3 of them ran"),
-        (replace(GOOD, fired=None), "a schedule fires once for each second", "did not answer"),
+        (
+            replace(GOOD, effects=without(21)),
+            "a schedule fires once for each second",
+            "ran 0 times for the firing at 5.000",
+        ),
+        (replace(GOOD, fired=4), "a schedule fires once for each second", "fired 4 times, but 3 firings ran"),
+        (replace(GOOD, fired=None), "a schedule fires once for each second", "could not be read"),
         (
             replace(GOOD, effects=[*GOOD.effects, effect(22, Work.SCHEDULED, number=6000)]),
             "a schedule fires once for each second",
-            "ran 2 times for 6.000",
+            "ran 2 times for the firing at 6.000",
         ),
         (
             replace(GOOD, committed={1, 3, 4}),
@@ -176,7 +180,11 @@ def without(key: int) -> list[Effect]:
             "the cluster is whole and all tasks have ended",
             "submit 9 was",
         ),
-        (replace(GOOD, takes_tasks=False), "the cluster is whole and all tasks have ended", "a submit had no answer"),
+        (
+            replace(GOOD, takes_tasks=False),
+            "the cluster is whole and all tasks have ended",
+            "a submit was still unanswered",
+        ),
         (
             replace(
                 GOOD, faults=[Struck(kind="restart a node", names=("node1",), began_s=1, ended_s=2, trouble="no end")]

@@ -79,7 +79,7 @@ def test_a_run_can_have_some_faults_only() -> None:
         (["--task", "mail"], "--task needs --handlers"),
         (["--keep", "."], "is not empty: give a new directory"),
         (["--brokers", "2"], "give 1, or at least 3"),
-        (["--faults", "pause,meteor"], "no fault has 'meteor' in its name; there are: kill a node, "),
+        (["--faults", "pause,meteor"], "no fault has 'meteor' in its name; available faults: kill a node, "),
     ],
 )
 def test_a_wrong_request_ends_with_2_and_one_sentence(arguments: list[str], said: str) -> None:

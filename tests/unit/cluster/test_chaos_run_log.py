@@ -26,7 +26,7 @@ def test_runs_are_summed_by_kind_of_fault(tmp_path: Path) -> None:
     add_run(log, Verdict(order=order, history=replace(GOOD, faults=[KILL, RESET])))
     add_run(log, Verdict(order=order, history=replace(GOOD, faults=[KILL])))
     first, *table = summary_of(read_runs(log)).splitlines()
-    assert first == "2 runs, 1.0 hours of faults, 26 tasks. Every promise was kept."
+    assert first == "2 runs, 1.0 hours of faults, 26 tasks. All invariants held."
     assert table[3:] == [
         "| kill a node | 2 | 0.1 s | 0.1 s | 0.1 s |",
         "| reset all connections | 1 | 0.0 s | 0.0 s | 0.0 s |",
@@ -34,11 +34,11 @@ def test_runs_are_summed_by_kind_of_fault(tmp_path: Path) -> None:
     ]
 
     add_run(log, Verdict(order=replace(order, seed=8), history=replace(GOOD, effects=[], missing_nodes=["node1"])))
-    assert "nothing that was accepted is lost: 1 runs" in summary_of(read_runs(log))
-    assert "(seeds 8)" in summary_of(read_runs(log))
+    assert "No accepted task is lost (1 of 3 runs)" in summary_of(read_runs(log))
+    assert "Seeds of the failed runs: 8." in summary_of(read_runs(log))
 
 
-@pytest.mark.parametrize(("text", "said"), [("{}\n", "line 1 is not of a run"), ("kept\n", "was not written by")])
+@pytest.mark.parametrize(("text", "said"), [("{}\n", "line 1 is not a run record"), ("kept\n", "was not written by")])
 def test_another_file_is_refused(text: str, said: str, tmp_path: Path) -> None:
     (tmp_path / "other").write_text(text)
     ended = CliRunner().invoke(app, ["chaos", "--summary", str(tmp_path / "other")])

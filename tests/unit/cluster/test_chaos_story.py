@@ -50,7 +50,7 @@ def folder(tmp_path: Path) -> Path:
 def test_logs_and_faults_stand_in_the_order_of_their_time(folder: Path) -> None:
     write_story(folder, Verdict(order=Order(seed=7, length_s=60), history=replace(GOOD, faults=[FAULT])))
     lines = (folder / "nodes.log").read_text().splitlines()
-    words = ("serves", "first", "second", "node2) begins", "third", "Traceback", "node2) has ended", "last")
+    words = ("serves", "first", "second", "node2) started", "third", "Traceback", "node2) ended", "last")
     assert [word for line, word in zip(lines, words, strict=True) if word in line] == list(words)
     assert lines[5].startswith("node1 ")
 
