@@ -71,6 +71,7 @@ class Housekeeping:
             parameters={
                 name: one.parameters for name, one in self._executor.handlers.items() if one.parameters is not None
             },
+            modules={name: one.module for name, one in self._executor.handlers.items() if one.module},
             reads={f"{each.lane}.{each.priority}": each.partitions for each in self._consumers},
             parked=self._missing.seen(),
             progress={

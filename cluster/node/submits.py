@@ -153,7 +153,7 @@ class Submits:
 
     def _modules(self, handler: str) -> set[str]:
         own = self._handlers.get(handler)
-        return set() if own is None else {own.module}
+        return {*self._directory().modules.get(handler, ()), *([] if own is None else [own.module])}
 
     def _count(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
         with self._lock:

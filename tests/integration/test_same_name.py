@@ -10,6 +10,8 @@ import pytest
 
 from quorate import Client
 from quorate.cluster.engine.members.call_check import other_function
+from quorate.cluster.engine.members.handler_directory import HandlerDirectory
+from quorate.cluster.engine.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.local.local_cluster import LocalCluster
 
 SOURCE = "from quorate import handler\n@handler\ndef same_name_send(): return __name__\n"
@@ -54,3 +56,9 @@ def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, mon
 )
 def test_only_an_evidently_different_module_is_warned_of(submitted: str, loaded: list[str], is_warned: bool) -> None:
     assert bool(other_function("send", submitted, loaded)) == is_warned
+
+
+@pytest.mark.unit
+def test_a_node_knows_the_modules_of_handlers_that_only_other_nodes_have() -> None:
+    news = decode_news(encode_news(NodeNews(handlers=("send",), modules={"send": "mails"})))
+    assert HandlerDirectory.of([news]).modules == {"send": {"mails"}}

@@ -21,21 +21,24 @@ QueuePartition = tuple[str, int]  # lane and priority, "cpu-short.normal", and p
 @dataclass(frozen=True, slots=True)
 class HandlerDirectory:
     """`readers`: handler -> all places that are read by nodes which have it; none: they are there, and read nothing now. `versions`: the
-    same, by what it can be called with there; None: that is not known."""
+    same, by what it can be called with there; None: that is not known. `modules`: where it is defined on those nodes."""
 
     readers: Mapping[str, Sequence[QueuePartition]] = field(default_factory=dict)
     versions: Mapping[str, Mapping[str | None, Sequence[QueuePartition]]] = field(default_factory=dict)
+    modules: Mapping[str, Collection[str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, others: Iterable[NodeNews]) -> Self:
         readers: dict[str, list[QueuePartition]] = {}
         versions: dict[str, dict[str | None, list[QueuePartition]]] = {}
+        modules: dict[str, set[str]] = {}
         for news in others:
             places = [(topic, partition) for topic, parts in news.reads.items() for partition in parts]
             for handler in news.handlers:
                 readers.setdefault(handler, []).extend(places)
                 versions.setdefault(handler, {}).setdefault(news.parameters.get(handler), []).extend(places)
-        return cls(readers, versions)
+                modules.setdefault(handler, set()).add(news.modules.get(handler, ""))
+        return cls(readers, versions, modules)
 
     def has(self, handler: str) -> bool:
         """Another node runs it."""

@@ -25,7 +25,7 @@ LIMITS_COMMAND_VERSION = 2  # the newest that `tables/limits.py` applies
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeNews:
     """`in_hand`: keys that run there or wait in its executor. `handlers`: what it can run. `parameters`: what they can be called with, as
-    far as that is known. `reads`: lane and priority -> partitions."""
+    far as that is known. `modules`: where they are defined. `reads`: lane and priority -> partitions."""
 
     name: str = ""
     api: str = ""
@@ -34,6 +34,7 @@ class NodeNews:
     progress: Mapping[int, ProgressView] = field(default_factory=dict)
     handlers: Sequence[str] = ()
     parameters: Mapping[str, str] = field(default_factory=dict)
+    modules: Mapping[str, str] = field(default_factory=dict)
     reads: Mapping[str, Sequence[int]] = field(default_factory=dict)
     parked: ParkedSeen = field(default_factory=ParkedSeen)
 
@@ -46,6 +47,7 @@ def encode_news(news: NodeNews) -> bytes:
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "parameters": _bounded(news.parameters),
+        "modules": _bounded(news.modules),
         "reads": {topic: list(partitions) for topic, partitions in news.reads.items()},
         "parked": [dict(list(news.parked.tasks.items())[:HANDLERS_MAX]), news.parked.partitions],
         "in_hand": list(news.in_hand[:KEYS_MAX]),
@@ -81,6 +83,7 @@ def decode_news(status: bytes) -> NodeNews:
             },
             handlers=tuple(str(name) for name in told.get("handlers", ())),
             parameters={str(name): str(text) for name, text in told.get("parameters", {}).items()},
+            modules={str(name): str(text) for name, text in told.get("modules", {}).items()},
             reads={
                 str(topic): tuple(int(partition) for partition in partitions)
                 for topic, partitions in told.get("reads", {}).items()

@@ -16,6 +16,8 @@ NAMED = re.compile(r"(?<![\w/.<{*-])((?:[\w-]+/)*[\w-]+\.(?:py|md|proto|toml))\b
 LINKED = re.compile(r"\]\(([^)#:\s]*)(?:#([^)\s]+))?\)")
 OF_OTHERS = {
     "shop.py",
+    "checkout.py",
+    "test_shop.py",
     "thumbs.py",
     "syncobj.py",
     "transport.py",
