@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.consensus.errors import DataDirectoryError
+from quorate.consensus.ledger.bindings import Binding
 from quorate.consensus.ledger.commands import Entry, decode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.table import Table
@@ -96,6 +97,10 @@ class StoredLedger:
             key: The key to look up.
         """
         return key in self._ledger.executed
+
+    def binding(self, value: str) -> Binding | None:
+        """Return the binding of a unique value, if the ledger has one."""
+        return self._ledger.bindings.get(value)
 
     def unbind(self, value: str) -> None:
         """Remove the binding of a unique value from this copy, even if its key has not been executed.

@@ -97,6 +97,8 @@ def restore(
         f"next: start {listen} as usual, start the other nodes with empty data directories and --join, then "
         "add each with `quorate member add`"
     )
+    if listen not in (found.node, *found.members):
+        echo(f"{listen} was not a voter before: if the node exits with a --take-over-topics token, start it with that")
 
 
 def _read(path: Path) -> StoredLedger:
@@ -138,7 +140,9 @@ def _tell_tasks(tasks: Counter[str]) -> None:
     if not tasks:
         echo("no task will run: this ledger records every task in Kafka as executed")
         return
-    echo(f"{tasks.total():,} tasks in Kafka are not recorded as executed in this ledger, and will run:")
+    echo(
+        f"{tasks.total():,} tasks in Kafka are not recorded as executed in this ledger, and will run unless Kafka has their outcome:"
+    )
     for handler, count in tasks.most_common():
         echo(f"  {count:>9,}  {handler}")
     echo(

@@ -10,6 +10,8 @@ import typer
 
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, one_sentence
 from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.client.client import Client
+from quorate.cluster.engine.members.health import ledger_loss
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
@@ -47,6 +49,12 @@ def up(
     guarantee: Annotated[
         Guarantee, typer.Option(help="Delivery guarantee for handlers that do not declare one.")
     ] = Guarantee.AT_LEAST_ONCE,
+    take_over_topics: Annotated[
+        str,
+        typer.Option(
+            metavar="TOKEN", help="Take over the topics of a stopped cluster. The error message gives the token."
+        ),
+    ] = "",
     json_output: JsonOption = False,
 ) -> None:
     """Start a local cluster in the background, for development and tests.
@@ -72,6 +80,7 @@ def up(
             guarantee=guarantee,
             web=True,
             voters=voters,
+            take_over_topics=take_over_topics,
         )
         chosen = {
             name: value
@@ -96,6 +105,9 @@ def up(
                 EXIT_FAILED,
             ) from None
         cluster.leave()
+        with Client(",".join(node["api"] for node in description["nodes"])) as client:
+            for line in ledger_loss(client.nodes()):
+                typer.echo(line, err=True)
         if json_output:
             print_json(description)
             return

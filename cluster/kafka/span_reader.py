@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from itertools import groupby
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
@@ -74,16 +75,29 @@ def newest_key(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: fl
     return max(_record_keys(kafka, topics, timeout_s), default=0)
 
 
+def has_had_records(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> bool:
+    """Return whether a record was ever written to one of these topics. Raises `Unavailable`."""
+    with _whole_topics(kafka, topics, timeout_s) as (_, spans):
+        return any(span.stop for span in spans.values())
+
+
 def _record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> Iterator[int]:
-    consumer = span_consumer(kafka)
-    try:
-        found = consumer.list_topics(timeout=timeout_s).topics
-        places = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
-        spans = {place: Span(*stands_between(consumer, TopicPartition(*place), timeout_s)) for place in places}
+    with _whole_topics(kafka, topics, timeout_s) as (consumer, spans):
         for _, messages, _ in read_spans(consumer, spans, silence_s=timeout_s):
             for message in messages:
                 if len(message.key() or b"") == 8:
                     yield int.from_bytes(message.key() or b"", "big")
+
+
+@contextmanager
+def _whole_topics(
+    kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float
+) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
+    consumer = span_consumer(kafka)
+    try:
+        found = consumer.list_topics(timeout=timeout_s).topics
+        places = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
+        yield consumer, {place: Span(*stands_between(consumer, TopicPartition(*place), timeout_s)) for place in places}
     except KafkaException as error:
         raise Unavailable(f"the topics cannot be read: {error.args[0].str()}") from error
     finally:

@@ -1,4 +1,4 @@
-"""The topic that says whose the others are, by the records of `owner_record.py`, and what a new owner has to know about those (shell)."""
+"""Reads the owner topic (`owner_record.py`), and looks for other signs that a cluster uses the topics (shell)."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from quorate.cluster.kafka.span_reader import newest_key
+from quorate.cluster.kafka.span_reader import has_had_records
 from quorate.cluster.kafka.topic_admin import ensure_topics
 from quorate.cluster.kafka.topic_slice import TopicSlice
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.owner_record import Owner, owner_of
-from quorate.cluster.values.topics import owner_topic
+from quorate.cluster.values.topics import all_groups, keyed_topics, owner_topic
 
 PARTITION = 0  # the only one that nodes make
 ASK_S = 8.0
@@ -25,27 +25,28 @@ class TopicOwner:
     """Each call raises `Unavailable` when Kafka does not answer, and `SettingsError` where it refuses."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
-        self._kafka, self.topic = kafka, owner_topic(prefix)
+        self._kafka, self._prefix, self.topic = kafka, prefix, owner_topic(prefix)
 
-    def read(self) -> Owner | None:
-        """As of now. Makes the topic where it is missing."""
-        ensure_topics(self._kafka, [self.topic])
+    def read(self, *, create: bool = True) -> Owner | None:
+        """Return the current owner, if there is one. With `create`, a missing owner topic is created."""
+        if create:
+            ensure_topics(self._kafka, [self.topic])
         with TopicSlice(self._kafka, self.topic, timeout_s=ASK_S) as topic:
             return owner_of((record.offset, record.value) for record in topic.records("", {PARTITION: 0}))
 
-    def has_readers(self, groups: Sequence[str], within_s: float) -> bool:
-        """Whether some node still reads in one of these groups. One that was killed is believed to read for some seconds more."""
+    def has_readers(self, within_s: float) -> bool:
+        """Return whether the topics still have consumers after `within_s`. Kafka lists killed ones for some seconds."""
         admin = AdminClient(KafkaAccess.of(self._kafka).client({"log_level": 0}))
         deadline = time.monotonic() + within_s
-        while _count_members(admin, groups):
+        while _count_members(admin, all_groups(self._prefix)):
             if time.monotonic() >= deadline:
                 return True
             time.sleep(EMPTY_EVERY_S)
         return False
 
-    def newest_key(self, topics: Sequence[str]) -> int:
-        """The highest key that stands in Kafka, 0 if there is none. Reads everything."""
-        return newest_key(self._kafka, topics, timeout_s=ASK_S)
+    def were_used(self) -> bool:
+        """Return whether a task was ever written to the topics, even if its record has been deleted since."""
+        return has_had_records(self._kafka, keyed_topics(self._prefix), timeout_s=ASK_S)
 
 
 def _count_members(admin: AdminClient, groups: Sequence[str]) -> int:

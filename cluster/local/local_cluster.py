@@ -57,7 +57,9 @@ class LocalCluster:
     `voters`: so many of them, the first ones, are members; the others follow without a vote. 0: all are members.
 
     For a proxy between the nodes: `peer_host` is where they dial one another, on the port that each has on loopback, and
-    `kafka_by_node` the address of Kafka for each of them, in their order. `environment(name)`: more variables for a node."""
+    `kafka_by_node` the address of Kafka for each of them, in their order. `environment(name)`: more variables for a node.
+
+    `take_over_topics` is the node setting of that name. It applies to this start only and is not remembered."""
 
     def __init__(
         self,
@@ -76,6 +78,7 @@ class LocalCluster:
         peer_host: str = HOST,
         kafka_by_node: Sequence[str] = (),
         environment: Callable[[str], Mapping[str, str]] = lambda _: {},
+        take_over_topics: str = "",
     ) -> None:
         self.directory = Path(directory).resolve()
         self._wanted: dict[str, Any] = {
@@ -90,7 +93,7 @@ class LocalCluster:
             "voters": voters,
         }
         self._has_web, self._peer_host, self._kafka_by_node = web, peer_host, kafka_by_node
-        self._environment = environment
+        self._environment, self._take_over_topics = environment, take_over_topics
         self._children: list[subprocess.Popen[bytes]] = []
 
     @classmethod
@@ -297,7 +300,7 @@ class LocalCluster:
         given = ours if state["own_broker"] else os.environ
         with (folder / "node.log").open("ab") as log:
             child = subprocess.Popen(
-                node_command(state, node),
+                node_command(state, node, self._take_over_topics),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

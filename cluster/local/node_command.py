@@ -10,7 +10,7 @@ from quorate.cluster.local.cluster_file import NodeState
 HOST = "127.0.0.1"  # where all of them listen, whatever address others dial
 
 
-def node_command(state: dict[str, Any], node: NodeState) -> list[str]:
+def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str = "") -> list[str]:
     voters = state["nodes"][: state["voters"] or None]
     options = {
         "--listen": node["peer"],
@@ -30,6 +30,8 @@ def node_command(state: dict[str, Any], node: NodeState) -> list[str]:
         options["--probes"] = node["web"].removeprefix("http://")
     if state["kafka_config"] is not None:
         options["--kafka-config"] = state["kafka_config"]
+    if take_over_topics:
+        options["--take-over-topics"] = take_over_topics
     join = [] if node in voters else ["--join"]
     return [
         sys.executable,

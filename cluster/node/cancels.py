@@ -13,7 +13,7 @@ from typing import Any
 
 from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, silent, verdict
 from quorate.cluster.engine.tables.cancels import CancelsTable, unwanted
-from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.history import TaskHistory
 from quorate.cluster.node.session_names import SessionNames
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation
@@ -28,8 +28,8 @@ _log = logging.getLogger(__name__)
 class Cancels:
     """Thread-safe. `name`: of this node."""
 
-    def __init__(self, name: str, keys: KeyService, table: CancelsTable, notes: RunNotes) -> None:
-        self._name, self._keys, self._table, self._notes = name, keys, table, notes
+    def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
+        self._name, self._keys, self._table, self._history = name, keys, table, history
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Raises `Unavailable`."""
@@ -78,7 +78,7 @@ class Cancels:
             self._keys.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"nobody runs these tasks, but they are not marked yet, ask again: {error}") from error
-        self._notes.cancelled(keys)
+        self._history.cancelled(keys)
 
     def _known(self, keys: Sequence[int]) -> list[Known]:
         claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed

@@ -7,6 +7,7 @@ next one is to go on.
 from __future__ import annotations
 
 import logging
+import threading
 import time
 from collections.abc import Sequence
 
@@ -41,15 +42,22 @@ class TaskHistory:
     ) -> None:
         self._kafka, self._topic, self._producer, self._notes = kafka, history_topic(prefix), producer, notes
         self._node, self._is_kept = node, is_kept
+        self._storing = threading.Lock()
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
         """What ended since the last call."""
-        runs, left_out = self._notes.take()
-        self.counters["history_runs"] += len(runs)
-        self.counters["history_left_out"] += left_out
+        with self._storing:
+            runs, left_out = self._notes.take()
+            self.counters["history_runs"] += len(runs)
+            self.counters["history_left_out"] += left_out
         for block in encode_blocks(self._node, runs, left_out):
             self._producer.send(self._topic, [(b"", block)], self._hear, chosen=PARTITION)
+
+    def cancelled(self, keys: Sequence[int]) -> None:
+        """Store these cancellations immediately: a ledger that is rebuilt from Kafka has no other source for them."""
+        self._notes.cancelled(keys)
+        self.store()
 
     def page(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Raises `Refused`, `Unavailable`."""

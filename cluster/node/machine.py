@@ -15,6 +15,7 @@ from pathlib import Path
 import psutil
 
 from quorate.cluster.kafka.topic_survey import survey
+from quorate.cluster.node.ownership_check import why_refused
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import all_topics, owner_topic
@@ -32,14 +33,16 @@ def look_around(
     certificate_ends: datetime | None,
     sources: Iterable[str] = (),
     timeout_s: float = ASK_S,
+    is_running: bool = False,
 ) -> MachineView:
-    """`nodes`: so many does the group have. `sources`: of handlers that cannot be used."""
+    """`nodes`: so many does the group have. `sources`: of handlers that cannot be used. Unless the node
+    `is_running`, this also checks whether the topics belong to another cluster."""
     disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
     machine, process = psutil.virtual_memory(), psutil.Process()
     limits = [(machine.total - machine.available, machine.total), *groups.memory()]
     used_bytes, limit_bytes = max(limits, key=lambda one: one[0] / max(1, one[1]))
     files_max = process.rlimit(psutil.RLIMIT_NOFILE)[0]
-    trouble, topics = _kafka(settings, nodes, min(timeout_s, ASK_S))
+    trouble, topics = _kafka(settings, nodes, min(timeout_s, ASK_S), is_running=is_running)
     return MachineView(
         node=settings.name,
         version=metadata.version("quorate"),
@@ -66,11 +69,12 @@ def _existing(directory: Path) -> Path:
     return next(one for one in (directory.resolve(), *directory.resolve().parents) if one.exists())
 
 
-def _kafka(settings: NodeSettings, nodes: int, timeout_s: float) -> tuple[str, tuple[str, ...]]:
+def _kafka(settings: NodeSettings, nodes: int, timeout_s: float, *, is_running: bool) -> tuple[str, tuple[str, ...]]:
     """Why the brokers cannot be used, "" if they can; and the topics that lack something. Those that are missing are made by a node."""
     try:
         topics = [*all_topics(settings.prefix), owner_topic(settings.prefix)]
         found = survey(settings.kafka_access, topics, nodes=nodes, timeout_s=timeout_s)
+        refusal = "" if is_running else why_refused(settings)
     except (SettingsError, Unavailable) as error:
         return str(error), ()
-    return "", tuple(one.topic for one in found if not one.is_good and not one.is_missing)
+    return refusal, tuple(one.topic for one in found if not one.is_good and not one.is_missing)

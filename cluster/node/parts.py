@@ -18,7 +18,6 @@ from quorate.cluster.kafka.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
 from quorate.cluster.kafka.member_names import member_name
 from quorate.cluster.kafka.producer import PROMPT_LINGER_MS, TaskProducer, delay_consumer, group_consumer
-from quorate.cluster.kafka.topic_owner import TopicOwner
 from quorate.cluster.node.answers import AnswerParts
 from quorate.cluster.node.backlog import Backlog
 from quorate.cluster.node.cancels import Cancels
@@ -64,7 +63,6 @@ from quorate.cluster.values.topics import (
     all_groups,
     dead_topic,
     delay_group,
-    keyed_topics,
     parked_topic,
     results_topic,
     task_topic,
@@ -196,16 +194,9 @@ class Parts:
             failed=failed,
         )
 
-        # Nothing is read before it is sure whose the topics are.
+        # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._owner = TopicsOwner(
-            settings.name,
-            TopicOwner(kafka, prefix),
-            keys,
-            safe,
-            topics=keyed_topics(prefix),
-            groups=all_groups(prefix),
-            begin=self._begin_to_read,
-            failed=failed,
+            settings, keys, safe, confirmed=self._begin_upkeep, begin=self._begin_to_read, failed=failed
         )
 
         # What applications and operators ask.
@@ -238,7 +229,14 @@ class Parts:
             settings.listen, core.schedules, core.schedules_changed, keys, submits, safe, failed=failed
         )
         tasks = NodeTasks(
-            settings.name, keys, self._flow, self._results, core.reports, delays, is_stopping=core.is_stopping
+            settings.name,
+            keys,
+            self._flow,
+            self._results,
+            core.reports,
+            delays,
+            is_stopping=core.is_stopping,
+            loss=lambda: self._owner.loss,
         )
         stored = StoredTasks(kafka, prefix, committed=lambda: self._backlog.committed)
         self.answers = AnswerParts(
@@ -259,7 +257,7 @@ class Parts:
                 limits=limits.state,
                 lane_for=lane_for,
             ),
-            cancels=Cancels(settings.name, keys, core.cancels, notes),
+            cancels=Cancels(settings.name, keys, core.cancels, self._history),
             dead=dead,
             delayed=DelayedTasks(kafka, prefix, keys),
             doubts=doubts,
@@ -276,6 +274,7 @@ class Parts:
                 consumers=self._consumers,
                 stored=lambda: self._backlog.own,
                 drain=self._drain,
+                loss=lambda: self._owner.loss,
             ),
             runs=runs,
             changes=changes,
@@ -322,10 +321,13 @@ class Parts:
     def start(self) -> None:
         self.is_started = True
         self._drain.look()  # it may have been drained in its last life
-        self._results.start()
         self._flow.start(self._consumers, self._delayer.complete)
-        beside = (self._housekeeping, self._totals, self._tenants, self._backlog, self._evictor, self._scheduler)
-        for part in (self._owner, *beside):
+        for part in (self._housekeeping, self._totals, self._tenants, self._owner):
+            part.start()
+
+    def _begin_upkeep(self) -> None:
+        """Start the parts that change topic settings, delete or write records, or evict consumers."""
+        for part in (self._results, self._backlog, self._evictor, self._scheduler):
             part.start()
 
     def _begin_to_read(self, lost_below: int) -> None:
@@ -337,6 +339,8 @@ class Parts:
 
     def trouble(self) -> str:
         """Why Kafka gives this node nothing, "" if it may."""
+        if self._owner.is_rebuilding:
+            return "it is rebuilding a lost ledger from Kafka"
         return next(filter(None, (consumer.trouble for consumer in self._consumers)), "")
 
     def stop_taking(self) -> None:

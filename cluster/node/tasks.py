@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
 
@@ -17,6 +17,7 @@ from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.result_reader import ResultReader
 from quorate.cluster.node.session_names import SessionNames
 from quorate.cluster.node.task_reports import TaskReports
+from quorate.cluster.values.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, KeyService, Outcome
 from quorate.executor import encode_value
@@ -28,6 +29,7 @@ IN_HAND_MAX = 100_000
 NEWS_OLD_S = 10.0  # what a node said before that is no word on its tasks any more
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 NOT_LOOKED_THROUGH = "it may be delayed: not all that is could be looked through in time, ask again"
+OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
@@ -44,10 +46,11 @@ class NodeTasks:
         delays: DelayLookup,
         *,
         is_stopping: threading.Event,
+        loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._name, self._keys, self._flow = name, keys, flow
         self._results, self._reports, self._is_stopping = results, reports, is_stopping
-        self._delays = delays
+        self._delays, self._loss = delays, loss
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         deadline = time.monotonic() + timeout_s
@@ -169,6 +172,8 @@ class NodeTasks:
         if key in asked.elsewhere:
             node, progress = asked.elsewhere[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
+        if (loss := self._loss()) is not None and loss.had_ended(key):
+            return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
         is_unknown = key >= self._keys.high_water()
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 

@@ -19,6 +19,7 @@ from quorate.cluster.kafka.lane_consumer import LaneConsumer
 from quorate.cluster.node.drain import Drain
 from quorate.cluster.node.machine import look_around
 from quorate.cluster.node.submits import Submits
+from quorate.cluster.values.owner_record import LedgerLoss
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
@@ -44,6 +45,7 @@ RUNNING_MAX = 20  # tasks of a node that are told one by one
 REASONS_MAX = 500
 UNKNOWN_S = 1.0  # taken for a task of a lane where nothing was measured
 IDLE_S = 0.001  # of what is delayed, paused or in doubt: no work for now, and more than none
+LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
 BROKEN = ("failed", "refused")  # states of sources
 View = TypeVar("View")
 
@@ -72,11 +74,13 @@ class NodeViews:
         consumers: Sequence[LaneConsumer],
         stored: Callable[[], Mapping[str, int]],
         drain: Drain,
+        loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._settings, self._keys, self._executor = settings, keys, executor
         self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
         self._consumers, self._stored, self._drain = consumers, stored, drain
+        self._loss = loss
 
     def node(self) -> NodeView:
         ledger = self._keys.statistics()
@@ -119,7 +123,12 @@ class NodeViews:
             },
             certificate_ends=None if ends is None else ends.isoformat(),
             drain=self._drain.state.value,
+            ledger_lost_ms=self._recent_loss_ms(),
         )
+
+    def _recent_loss_ms(self) -> int:
+        loss = self._loss()
+        return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
         """`sources`: of the handlers of this node."""
@@ -129,6 +138,7 @@ class NodeViews:
             certificate_ends=self._keys.certificate_ends,
             sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN],
             timeout_s=timeout_s,
+            is_running=True,
         )
 
     def members(self) -> list[MemberView]:

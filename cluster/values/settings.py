@@ -110,6 +110,12 @@ class NodeSettings:
     prefix: str = field(
         default="quorate", metadata=about("Prefix of the Kafka topic names. Must be the same on all nodes.")
     )
+    take_over_topics: str = field(
+        default="",
+        metadata=about(
+            "Take over the topics of a stopped cluster and run its tasks. The value is the token from the error message."
+        ),
+    )
     name: str = field(
         default="",
         metadata=about("Name of this node in logs, commands and the web UI. Default: derived from --listen."),

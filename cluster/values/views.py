@@ -124,6 +124,7 @@ class NodeView:
     certificate_ends: str | None = None
     drain: str = ""
     why_not_ready: str = ""
+    ledger_lost_ms: int = 0  # when a lost ledger was replaced, if that was within the last week
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,9 @@ from typing import Any
 import pytest
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
+from tests.integration.test_topics_owner import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 WITHIN_S = 60.0
@@ -123,6 +125,8 @@ def test_a_node_joins_by_one_command_and_a_founder_leaves_by_another(nodes: Node
     # Then: the two are a group of their own, also after a restart
     with Client(nodes.apis[third]) as client:
         client.submit("count_syntax", __file__, str(nodes.folder / "effects.db")).wait(WITHIN_S)
+    topic = TopicOwner(nodes.kafka, nodes.prefix)
+    eventually(lambda: (owner := topic.read()) and list(owner.nodes) == left, "the owner record has old addresses")
     nodes.stop(second)
     nodes.stop(third)
     nodes.start(second, "--peers", founders)

@@ -18,6 +18,7 @@ from quorate.cluster.engine.life.timers import CHECK_FOR_S, check_again_s
 from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
+ABANDONED = "abandoned: "  # starts the reason in a dead record; a rebuilt ledger reads the outcome from it
 LOST = "nobody could say how it ended"
 SUSPECTED = "its node died repeatedly while it was in flight, so it runs in isolation next"
 
@@ -120,7 +121,7 @@ class RunRules:
 
     def _abandon(self, task: ClaimedTask, reason: str) -> None:
         """At-most-once: what may have run is never run again. It stands among the dead, for people."""
-        self._steps.store_dead(task, f"abandoned: {reason}", outcome=Outcome.ABANDONED)
+        self._steps.store_dead(task, f"{ABANDONED}{reason}", outcome=Outcome.ABANDONED)
 
     def _expire(self, task: ClaimedTask, error: str) -> None:
         """ "Expired" says that it never ran. After an attempt that did, it is dead, and its history tells both."""

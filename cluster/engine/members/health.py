@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 from quorate.cluster.values.views import NodeView
 
@@ -49,6 +50,21 @@ def health(views: Sequence[NodeView]) -> Health:
                 for view in views
                 if view.drain
             ),
+            *ledger_loss(views),
             *(f"{counts[name]} {said}" for name, said in COUNTED.items() if counts[name]),
         ),
+    )
+
+
+def ledger_loss(views: Sequence[NodeView]) -> tuple[str, ...]:
+    """Return the lines that report a recently lost ledger and its consequences, or nothing."""
+    lost_ms = max((view.ledger_lost_ms for view in views), default=0)
+    if not lost_ms:
+        return ()
+    return (
+        f"the ledger was lost, and was rebuilt from Kafka on {datetime.fromtimestamp(lost_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC:",
+        "  schedules, limits, pauses, renames and unique values are gone unless a backup had them: create them again",
+        "  tasks that were running start again, even at-most-once tasks; exactly-once tasks are checked first",
+        "  finished tasks that Kafka has no result or history for are reported as unknown",
+        "  cancellations that are not in the task history are forgotten, so those tasks will run",
     )

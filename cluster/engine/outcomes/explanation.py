@@ -64,7 +64,7 @@ class _Words:
         facts, status = self._facts, self._facts.status
         match status.state:
             case TaskState.UNKNOWN:
-                yield "unknown", "no task has this key: it was never handed out"
+                yield "unknown", status.error or "no task has this key: it was never handed out"
                 return
             case TaskState.DONE:
                 yield "done", "it was executed" + self._last(RunState.DONE)

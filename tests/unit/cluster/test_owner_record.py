@@ -1,4 +1,12 @@
-from quorate.cluster.values.owner_record import NOBODY, encode_owner, owner_of
+import msgpack
+import pytest
+
+from quorate.cluster.engine.members.takeover import token_of, why_no_takeover
+from quorate.cluster.node.ledger_rebuild import covering_ranges
+from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
+
+PRODUCTION = Owner("3fa85f6457174562", "n1", 5, 0, nodes=("a:1", "b:1", "c:1"))
+OF_0_2 = Owner("3fa85f6457174562", "a-1", 5, 0)
 
 
 def taken(cluster: str, after: int) -> bytes:
@@ -8,7 +16,7 @@ def taken(cluster: str, after: int) -> bytes:
 def test_of_two_that_take_the_topics_at_once_the_first_has_them() -> None:
     assert owner_of([]) is None
     owner = owner_of([(0, taken("a", NOBODY)), (1, taken("b", NOBODY))])
-    assert owner == ("a", "n1", 5, 0)
+    assert owner == Owner("a", "n1", 5, 0)
 
 
 def test_who_takes_them_over_names_the_one_before() -> None:
@@ -16,3 +24,56 @@ def test_who_takes_them_over_names_the_one_before() -> None:
     owner = owner_of(records)
     assert owner is not None
     assert (owner.cluster, owner.place) == ("c", 5)
+
+
+def written_by_0_2(cluster: str, at_ms: int, after: int) -> bytes:
+    return bytes(msgpack.packb({"cluster": cluster, "node": "n1", "at_ms": at_ms, "after": after}))
+
+
+def test_records_keep_the_fields_that_version_0_2_reads() -> None:
+    record = encode_owner("a", "n1", 5, NOBODY, nodes=["a:1"], loss=LedgerLoss(5, 9))
+    assert msgpack.unpackb(record).items() > msgpack.unpackb(written_by_0_2("a", 5, NOBODY)).items()
+
+
+def test_a_change_of_nodes_keeps_what_is_known_about_a_lost_ledger() -> None:
+    loss = LedgerLoss(7, 100, (3, 5))
+    records = [
+        (0, written_by_0_2("a", 5, NOBODY)),
+        (1, written_by_0_2("b", 6, 0)),
+        (2, encode_owner("c", "n1", 7, 1, nodes=["a:1"], loss=loss)),
+        (3, encode_owner("c", "n1", 7, 2, nodes=["a:1", "b:1"])),
+    ]
+    assert owner_of(records) == Owner("c", "n1", 7, 3, nodes=("a:1", "b:1"), loss=loss, unique_since_ms=6)
+
+
+@pytest.mark.parametrize(
+    ("owner", "members", "host", "is_allowed"),
+    [
+        (PRODUCTION, ["a:1", "b:1", "c:1"], "", True),
+        (PRODUCTION, ["b:1"], "", True),  # restored from one survivor
+        (PRODUCTION, ["a:1", "x:1", "y:1"], "", False),
+        (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "one", True),
+        (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "another", False),
+        (OF_0_2, ["a:1", "b:1"], "", True),
+        (OF_0_2._replace(node="node1"), ["a:1"], "", False),
+        (None, ["a:1"], "", False),
+    ],
+)
+def test_only_the_same_deployment_takes_over_without_a_token(
+    owner: Owner | None, members: list[str], host: str, is_allowed: bool
+) -> None:
+    why = why_no_takeover("shop", owner, members, host, "")
+    assert why == "" if is_allowed else why.endswith(f"--take-over-topics {token_of(owner)}")
+    assert why_no_takeover("shop", owner, members, host, token_of(owner)) == ""
+
+
+def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back() -> None:
+    why = why_no_takeover("shop", PRODUCTION._replace(place=2), ["x:1"], "", token_of(PRODUCTION))
+    assert "does not name the current owner" in why
+    assert "nodes a:1, b:1, c:1" in why
+
+
+@pytest.mark.parametrize(("ranges_max", "ended"), [(3, [1, 4, 6, 7, 8, 10]), (2, [1, 6, 7, 8, 10]), (1, [1, 10])])
+def test_a_queued_task_is_never_taken_for_one_that_had_ended(ranges_max: int, ended: list[int]) -> None:
+    loss = LedgerLoss(5, 11, covering_ranges([2, 3, 5, 9], ranges_max))
+    assert [key for key in range(1, 14) if loss.had_ended(key)] == ended
