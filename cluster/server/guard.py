@@ -45,7 +45,7 @@ class Guard:
             _log.warning(
                 "api_is_open api=%s: %s; see --api-tls and --api-tokens",
                 settings.api,
-                "tokens can be read on their way" if callers else "whoever reaches it may do all",
+                "tokens are sent unencrypted" if callers else "anyone who can connect has full access",
             )
         credentials, context = _credentials(settings, with_tokens=bool(callers))
         return cls(credentials=credentials, context=context, callers=callers)
@@ -63,7 +63,10 @@ class Guard:
         if caller is None:
             return grpc.StatusCode.UNAUTHENTICATED, _unknown(token)
         if caller.role < needed:
-            sentence = f"{caller.name} may {caller.role.name.lower()} here, and {call} needs {needed.name.lower()}"
+            sentence = (
+                f"permission denied: {caller.name} has the role {caller.role.name.lower()}, but {call} requires "
+                f"{needed.name.lower()}"
+            )
             return grpc.StatusCode.PERMISSION_DENIED, sentence
         if needed is Role.OPERATE:
             _log.info("operator_called call=%s who=%s", call, caller.name)
@@ -85,8 +88,8 @@ class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # its stub
 
 def _unknown(shown: str) -> str:
     if not shown:
-        return "this node wants a token: give QUORATE_TOKEN, or Client(token=..)"
-    return "this node does not know the token that was shown: check QUORATE_TOKEN, or Client(token=..)"
+        return "this node requires a token: set QUORATE_TOKEN, or pass Client(token=...)"
+    return "this node does not know the token: check QUORATE_TOKEN or Client(token=...)"
 
 
 def _refusing(code: grpc.StatusCode, sentence: str) -> Any:

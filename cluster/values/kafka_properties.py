@@ -37,13 +37,13 @@ LOGIN_NAMES = {
     "scope": "sasl.oauthbearer.scope",
 }
 
-_STORED = "a node knows by it what Kafka has stored"
-_GROUP = "by it nodes share out the partitions, and take over those of a dead one"
-_OFFSETS = "a record is completed after a majority has marked its task, and not before"
-_TOPICS = "nodes make their topics themselves, with what tasks need"
+_STORED = "nodes depend on it to know which records Kafka has stored"
+_GROUP = "nodes depend on it to assign partitions and to take over from a failed node"
+_OFFSETS = "an offset is committed only after a quorum has marked its task"
+_TOPICS = "nodes create and configure their own topics"
 REFUSED = {
-    "acks": "`--acks` says when a submit counts as stored, and all else waits for all replicas",
-    "request.required.acks": "`--acks` says when a submit counts as stored, and all else waits for all replicas",
+    "acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
+    "request.required.acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
     "enable.idempotence": _STORED,
     "enable.gapless.guarantee": _STORED,
     "transactional.id": _STORED,
@@ -54,8 +54,8 @@ REFUSED = {
     "delivery.report.only.error": _STORED,
     "enabled_events": _STORED,
     "test.mock.num.brokers": _STORED,
-    "partitioner": "tasks that go together stand in one partition",
-    "client.id": "it is the node's name, by which others find the partitions of a dead one",
+    "partitioner": "related tasks must be stored in the same partition",
+    "client.id": "it is the node's name, which other nodes use to find a failed node's partitions",
     "group.id": _GROUP,
     "group.instance.id": _GROUP,
     "group.protocol": _GROUP,
@@ -82,12 +82,14 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
     merged = overlaid(read_properties_file(file) if file is not None else {}, properties)
     refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged]
     if refused:
-        raise SettingsError(f"Quorate sets these properties of Kafka itself, leave them out: {'; '.join(refused)}")
+        raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
     found = dict(_with_files_read(merged))
     named = found.pop("bootstrap.servers", "")
     addresses = ",".join(part.strip() for part in (addresses or named).split(",") if part.strip())
     if not addresses:
-        raise SettingsError("which Kafka? Give --kafka H:P[,H:P], or `bootstrap.servers` in --kafka-config")
+        raise SettingsError(
+            "no Kafka broker given: pass --kafka H:P[,H:P], or set `bootstrap.servers` in --kafka-config"
+        )
     return KafkaAccess.with_properties(addresses, found)
 
 
@@ -137,7 +139,7 @@ def read_properties_file(path: Path) -> dict[str, str]:
     for number, line in _logical_lines(text):
         parts = re.fullmatch(r"((?:[^\\=:\s]|\\.)+)(?:\s*[=:]\s*|\s+|$)(.*)", line, re.DOTALL)
         if parts is None:
-            raise SettingsError(f"--kafka-config {path}, line {number} is no property: expected name=value")
+            raise SettingsError(f"--kafka-config {path}, line {number} is not a property: expected name=value")
         name, value = map(_unescaped, parts.groups())
         found[_checked_name(name, f"--kafka-config {path}, line {number}")] = value.strip()
     return found
@@ -177,7 +179,7 @@ def _checked_name(name: str, where: str) -> str:
         return name
     if NAME.fullmatch(name.lower()):
         raise SettingsError(f"{where}: {name!r} must be in lower case, as in {name.lower()!r}")
-    raise SettingsError(f"{where} is no property: expected a name like sasl.username, and its value")
+    raise SettingsError(f"{where} is not a property: expected a name such as sasl.username, and its value")
 
 
 def _translated(given: Mapping[str, str]) -> dict[str, str]:
@@ -189,7 +191,7 @@ def _translated(given: Mapping[str, str]) -> dict[str, str]:
     if login is not None:
         options = {name: _unquoted(value) for name, value in LOGIN.findall(login)}
         if not options.keys() & {"username", "clientId"}:
-            raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: give sasl.username; {PAGE}")
+            raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: set sasl.username; {PAGE}")
         if "clientId" in options:
             found.setdefault("sasl.oauthbearer.method", "oidc")
         found |= {LOGIN_NAMES[name]: value for name, value in options.items() if name in LOGIN_NAMES}
@@ -208,7 +210,7 @@ def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]
         try:
             text = read_text_file(Path(value)).rstrip("\r\n").replace("\r\n", "\n")
         except UnreadableFile as error:
-            raise SettingsError(f"the file that {name} names {error}") from None
+            raise SettingsError(f"the file named by {name} {error}") from None
         if not text:
-            raise SettingsError(f"the file that {name} names is empty")
+            raise SettingsError(f"the file named by {name} is empty")
         yield held, text

@@ -80,16 +80,16 @@ def test_tokens_say_who_may_do_what(node: Guarded) -> None:
     with node.client(SHOP) as shop:
         key = shop.submit("works", str(effects)).result(WITHIN_S)
         assert (effects / str(key)).exists()
-        with pytest.raises(Refused, match="shop may submit here, and ChangeLimit needs operate"):
+        with pytest.raises(Refused, match="shop has the role submit, but ChangeLimit requires operate"):
             shop.pause("handler:works")
     with node.client(BOSS) as boss:
         boss.pause("handler:works")
         boss.resume("handler:works")
     with node.client(VIEWER) as viewer:
         assert viewer.status(key).state is TaskState.DONE
-        with pytest.raises(Refused, match="viewer may read here"):
+        with pytest.raises(Refused, match="viewer has the role read, but"):
             viewer.submit("works", str(effects))
-    with node.client() as nobody, pytest.raises(Refused, match="wants a token: give QUORATE_TOKEN"):
+    with node.client() as nobody, pytest.raises(Refused, match="requires a token: set QUORATE_TOKEN"):
         nobody.status(key)
     with node.client() as last_will:
         last_will.session_ended("127.0.0.1:1", 99)  # a node proves the words of a dead one otherwise

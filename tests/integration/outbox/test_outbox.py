@@ -69,7 +69,7 @@ def test_what_is_committed_while_no_node_answers_is_submitted_later_under_one_ke
     told = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
     assert [line.partition(":")[2].strip().partition(",")[0] for line in told] == [
         "tasks are written without a key",
-        "tasks wait for the cluster",
+        "tasks are waiting for the cluster",
     ]
 
 

@@ -55,8 +55,8 @@ def test_a_value_may_hold_what_separates_names_from_values(tmp_path: Path) -> No
     ("line", "said"),
     [
         ("Security.Protocol=SSL", "line 2: 'Security.Protocol' must be in lower case, as in 'security.protocol'"),
-        (f"={SECRET}", "line 2 is no property"),
-        (f"{SECRET} {SECRET}", "line 2 is no property"),
+        (f"={SECRET}", "line 2 is not a property"),
+        (f"{SECRET} {SECRET}", "line 2 is not a property"),
     ],
 )
 def test_a_wrong_line_is_named_and_its_value_is_not(tmp_path: Path, line: str, said: str) -> None:
@@ -111,7 +111,7 @@ def test_a_secret_may_stand_in_a_file_of_its_own(tmp_path: Path) -> None:
     access = kafka_access("h:1", None, {"sasl.password.file": str(tmp_path / "password")})
     assert access.get("sasl.password") == SECRET
     for wrong in (SECRET, str(tmp_path)):
-        with pytest.raises(SettingsError, match=r"the file that sasl\.password\.file names cannot be read") as refused:
+        with pytest.raises(SettingsError, match=r"the file named by sasl\.password\.file cannot be read") as refused:
             kafka_access("h:1", None, {"sasl.password.file": wrong})
         assert SECRET not in "".join(traceback.format_exception(refused.value))
 
@@ -147,7 +147,7 @@ NODE = ("--listen", "h:1", "--handlers", "m", "--data-dir", "d")
 @pytest.mark.parametrize(
     ("table", "environment", "flags", "said"),
     [
-        ("", {}, [], "which Kafka?"),
+        ("", {}, [], "no Kafka broker given"),
         ("[kafka]\nbootstrap.servers = 'nowhere'", {}, [], "--kafka has 'nowhere'"),
         ("[kafka]\nbootstrap.servers = 'nowhere'", {"QUORATE_KAFKA": "env"}, [], "--kafka has 'env'"),
         ("[kafka]\nacks = 0", {}, ["--kafka", "h:2"], "acks ("),
