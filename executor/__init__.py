@@ -1,6 +1,6 @@
-"""Runs handlers in worker processes. Knows neither Kafka nor Raft.
+"""Declare handlers and run them in worker processes. This package depends on neither Kafka nor Raft.
 
-`Executor`, which brings the machinery behind it, is loaded when it is first asked for: a module of handlers, or a client, starts without.
+`Executor` is imported on first use, so that handler modules and clients start without loading the scheduler.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -55,10 +55,45 @@ REASONS_MAX = 500
 
 
 class Executor:
-    """Runs tasks of the handlers that `modules` and other `sources` declare, and any importable function. `workers`: how many long tasks
-    may run at once. `on_done` gets the `seq` of each offered task that returned None and printed nothing, in the place of `on_outcomes`:
-    a number costs a tenth of what an outcome does. `on_run_times` hears just before for how many seconds those ran that took a millisecond
-    or more. `task_log`: what handlers print and log also goes to stderr, each line with its task."""
+    """Run handlers, or any importable function, in worker processes on this machine.
+
+    An executor needs no cluster and stores nothing on disk. Use `submit` to run a function and get a future, or `offer`
+    to queue encoded tasks and receive their outcomes through callbacks.
+
+    ```python
+    with Executor() as executor:
+        print(executor.submit(math.factorial, 20).result())
+    ```
+
+    Leaving the `with` block waits for all tasks, however long they take, and stops the executor. If the block raises,
+    running tasks get only the default grace period of `stop`.
+
+    All methods are thread-safe. Callbacks run on the executor's own thread and must not block, so they should only put
+    their argument on a queue. Methods that query that thread raise `ExecutorError` if it does not respond within 10
+    seconds. Any method that sends it a command raises `ExecutorFull` if 10,000 commands are pending.
+
+    Args:
+        modules: Names of Python modules that declare handlers. The worker processes import them.
+        sources: Other sources of handlers, such as the results of `of_jars`, `of_libraries` and `of_services`.
+        workers: Maximum number of long tasks that run concurrently. Defaults to the number of cores, but at least 2.
+        on_outcomes: Called with the outcomes of tasks that were passed to `offer` or `check`.
+        on_done: If set, called with the `seq` of each offered task that returned `None` and printed nothing. These
+            tasks are then not reported to `on_outcomes`, which costs about ten times as much per task.
+        on_run_times: Called just before `on_done` with `(seq, seconds)` for each of its tasks that ran for at least one
+            millisecond.
+        on_labels: Called with labels that the executor has learned or changed.
+        on_progress: Called with the reports that handlers make through `Context.progress`.
+        limits: Initial concurrency limits, rate limits and pauses. See `tune`.
+        guarantee: Guarantee to assume for handlers that declare none.
+        task_log: `"text"` or `"json"`, as a `LogForm`. If set, the lines that handlers print or log are also written to
+            stderr in this format, tagged with their task.
+
+    Attributes:
+        handlers: Declarations of the loaded handlers, by name. Do not modify this dictionary.
+
+    Raises:
+        ExecutorError: The operating system is not Linux, or `workers` is less than 1.
+    """
 
     def __init__(
         self,
@@ -108,9 +143,17 @@ class Executor:
         self._submitted = SubmittedRuns(self._intake, self.handlers, add=self._add_function, cancel=self.cancel)
 
     def start(self, timeout_s: float = 30.0) -> None:
-        """Starts the runners and waits until each source is loaded, or is known to fail, which is logged and costs the others nothing.
+        """Start the worker processes, and wait until every source has loaded or failed.
 
-        Raises HandlerLoadError, with the reason, when none can be loaded.
+        A source that fails to load is logged and does not affect the others. `submit` starts the executor
+        automatically.
+
+        Args:
+            timeout_s: Maximum time to wait, in seconds.
+
+        Raises:
+            HandlerLoadError: No source could be loaded in time. The executor is then stopped.
+            ExecutorError: The executor has already been started or stopped.
         """
         with self._starting:
             if self._is_started:
@@ -132,7 +175,13 @@ class Executor:
             raise HandlerLoadError(f"the executor cannot start: {reason}")
 
     def stop(self, grace_s: float = 5.0) -> None:
-        """Ends within about grace_s + 10 s. Running tasks may finish within the grace; unstarted ones are RETURNED."""
+        """Shut down gracefully. The executor cannot be started again.
+
+        Tasks that have not started end as `Status.RETURNED`. The call returns within about `grace_s` plus 10 seconds.
+
+        Args:
+            grace_s: Seconds that running tasks get to finish before their processes are killed.
+        """
         with self._starting:
             self._is_started = True
         self._stop(grace_s)
@@ -173,83 +222,169 @@ class Executor:
     # Tasks.
 
     def offer(self, tasks: Sequence[Task]) -> None:
-        """Takes all tasks or none: ExecutorFull above the bound, ExecutorStopped when not running. `seq` is yours, from 0 up."""
+        """Queue tasks to run. Either all of them are accepted or none.
+
+        Each task is reported exactly once, to `on_outcomes` or `on_done`.
+
+        Args:
+            tasks: The tasks. Each needs a non-negative `seq` that no unfinished task has.
+
+        Raises:
+            ExecutorFull: The executor would hold more than 20,000 tasks.
+            ExecutorStopped: The executor is not running.
+        """
         self._intake.offer(tasks)
 
     def check(self, tasks: Sequence[Task]) -> None:
-        """Asks the checks of these tasks' handlers, instead of running them: like `offer`, and each outcome has its answer in `checked`.
+        """Queue calls of the handlers' checks for these tasks, without running the handlers.
 
-        If a check fails in whatever way, the answer is UNKNOWN, with the reason. A `seq` is either run or asked at a time.
+        Each answer is reported to `on_outcomes` in `Outcome.checked`. If a check fails in any way, its answer is
+        `Answer.UNKNOWN` with the reason.
+
+        Args:
+            tasks: The tasks to check. A `seq` must not be in use for a run and a check at the same time.
+
+        Raises:
+            ExecutorFull: The executor would hold more than 20,000 tasks.
+            ExecutorStopped: The executor is not running.
         """
         self._intake.offer(CheckRequests(tasks))
 
     def room(self, lane: Lane) -> int:
-        """How many more tasks of this lane it wants now: about half a second of work."""
+        """Return how many more tasks the executor wants in a lane. Use this for backpressure.
+
+        Args:
+            lane: The lane.
+
+        Returns:
+            The number of tasks that would fill the lane's queue to about half a second of work. It is 0 if the lane is
+            paused or the executor is not running.
+        """
         return self._intake.room(lane)
 
     def rooms(self) -> dict[Lane, int]:
+        """Return the result of `room` for every lane."""
         return self._intake.rooms()
 
     def cancel(self, seq: int, *, kill_after_s: float | None = None) -> bool:
-        """The task ends CANCELLED: at once if it waits, interrupted if it runs (and after `kill_after_s` its runner is killed).
-        False: it is not here."""
+        """Cancel a task.
+
+        A queued task ends as `Status.CANCELLED` immediately. A running task is interrupted with `TaskCancelled`, unless
+        its handler has `finishes_when_cancelled=True` and `kill_after_s` is `None`.
+
+        Args:
+            seq: The task's `seq`.
+            kill_after_s: If set, kill the runner if the task is still running after this many seconds.
+
+        Returns:
+            `False` if the executor has no unfinished task with this `seq`.
+        """
         return self._intake.call(lambda: self._owner.commands.cancel(seq, kill_after_s))
 
     def return_queued(
         self, seqs: Collection[int] = (), *, handlers: Collection[str] = (), lanes: Collection[Lane] = ()
     ) -> None:
-        """Tasks with these numbers, of these handlers and of these lanes end RETURNED, soon, if they were not sent to a runner yet."""
+        """Withdraw queued tasks that match any of the arguments.
+
+        The call returns immediately, and the tasks end as `Status.RETURNED` shortly afterward. Tasks that have already
+        been sent to a runner are not affected.
+
+        Args:
+            seqs: Withdraw the tasks with these `seq` numbers.
+            handlers: Withdraw the tasks of these handlers.
+            lanes: Withdraw the tasks in these lanes.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
         command = self._owner.commands.return_queued
         self._intake.post(partial(command, frozenset(seqs), tuple(handlers), tuple(lanes)))
 
     def return_or_interrupt(self, seqs: Collection[int], *, kill_after_s: float | None) -> None:
-        """Those of these that have not begun end RETURNED, soon; those that run are interrupted, and after `kill_after_s`, if given,
-        their runners are killed.
+        """Withdraw tasks that have not started, and interrupt those that are running.
 
-        Each ends as it really ended: DONE if it was done first, CANCELLED if it was interrupted.
+        The call returns immediately. Each outcome reports what actually happened: `Status.RETURNED` if the task never
+        started, `Status.CANCELLED` if it was interrupted, or its normal outcome if it finished first.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+            kill_after_s: Unless `None`, kill the runner of a task that is still running after this many seconds.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
         """
         command = self._owner.commands.return_or_interrupt
         self._intake.post(partial(command, frozenset(seqs), kill_after_s))
 
     def give_back(self, handlers: Collection[str] = (), lanes: Collection[Lane] = ()) -> None:
-        """The name of 0.1 for `return_queued`, by handlers and lanes."""
+        """Withdraw queued tasks by handler or lane. This is the 0.1 name of `return_queued`."""
         self.return_queued(handlers=handlers, lanes=lanes)
 
     def recall(self, seqs: Sequence[int]) -> None:
-        """The name of 0.1 for `return_queued`, by numbers."""
+        """Withdraw queued tasks by `seq`. This is the 0.1 name of `return_queued`."""
         self.return_queued(seqs)
 
     def take_back(self, seqs: Sequence[int], *, kill_after_s: float | None) -> None:
-        """The name of 0.1 for `return_or_interrupt`."""
+        """Withdraw or interrupt tasks. This is the 0.1 name of `return_or_interrupt`."""
         self.return_or_interrupt(seqs, kill_after_s=kill_after_s)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Tasks with this `lease` may begin, and run until then (seconds of time.monotonic, less a margin of 1 s); with another, not.
+        """Set or renew the lease under which tasks may run.
 
-        To be called again and again. If it is not, as the caller is stopped, none of them runs any more after that time: what did not
-        begin ends RETURNED, what ran LOST, with its process. Tasks without a lease are not concerned.
+        A task with a nonzero `Task.lease` runs only while that lease is the current one and has not expired. Call this
+        method repeatedly to renew it. If the renewals stop, for example because the caller is suspended, tasks that
+        have not started end as `Status.RETURNED`, and running tasks end as `Status.LOST` together with their process.
+        Tasks without a lease are not affected.
+
+        Args:
+            lease: Number of the lease. It replaces any other lease.
+            until_s: Expiry time on the `time.monotonic` clock. The executor keeps a safety margin of one second.
         """
         with contextlib.suppress(ExecutorStopped):  # then nothing runs that could need it
             self._intake.post(partial(self._owner.commands.hold, lease, until_s))
 
     def last_will(self, argv: Sequence[str]) -> None:
-        """A command that is run once when this process has died (not when the executor stops) and surely no runner of it is left.
+        """Register a command to run once if this process dies.
 
-        An empty one withdraws it. None is run when that is not sure: when the machine died, or the fork server before its node.
+        The command runs only when all worker processes are known to have exited. It does not run after a normal `stop`,
+        or if the machine or the fork server dies first.
+
+        Args:
+            argv: The program and its arguments. An empty sequence removes the command.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
         """
         self._intake.post(partial(self._owner.supervisor.last_will, tuple(argv)))
 
     # Sources.
 
     def load(self, source: Source) -> None:
-        """One more source of handlers, or a new version of one, which then takes over without a task being lost, doubled or kept waiting.
+        """Add a source of handlers, or replace a source with a new version.
 
-        Returns at once. `sources()` tells what became of it: one that cannot be loaded, or whose first runs all fail, is refused.
+        A new version takes over without losing, duplicating or delaying tasks. If it cannot be loaded, or the first
+        five runs of one of its handlers all fail although the old version worked, the old version stays in use. The
+        call returns immediately; use `sources` to see the result.
+
+        Args:
+            source: The source. It is a new version if a source with the same name is already loaded.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
         """
         self._intake.post(lambda: self._owner.sources.add(source, time.monotonic()))
 
     def unload(self, name: str) -> bool:
-        """Ends a source: what runs may finish, what waits for its handlers ends UNKNOWN_HANDLER. False: there is none of this name."""
+        """Disable a source of handlers.
+
+        Running tasks can finish. Queued tasks of its handlers end as `Status.UNKNOWN_HANDLER`.
+
+        Args:
+            name: Name of the source.
+
+        Returns:
+            `False` if there is no such source, or it is already disabled.
+        """
         return self._intake.call(lambda: self._owner.sources.disable(name, time.monotonic()))
 
     def listen(
@@ -261,11 +396,22 @@ class Executor:
         return_s: float | None = None,
         admit: Callable[[Handler], object] | None = None,
     ) -> int:
-        """Accepts remote workers at "host:port" until it stops; returns the port. Only after `start`.
+        """Accept connections from remote workers until the executor stops. Call `start` first.
 
-        `access`: what they have to show. Without it every program that reaches the port is accepted, so that has to be on this machine
-        alone, unless `insecure`. `return_s`: so long a worker whose stream broke may stay away. `admit`: raises HandlerError for a
-        handler that is not to be served. Raises ExecutorError for an address that cannot be used.
+        Args:
+            address: The `host:port` to listen on. Port 0 selects a free port.
+            access: TLS certificates and an optional token that authenticate workers. Without them, any program that can
+                reach the port is accepted.
+            insecure: Allow listening without TLS on an address other than loopback.
+            return_s: Seconds that a disconnected worker has to reconnect before its tasks are considered lost.
+            admit: Called with each handler that a worker declares. It raises `HandlerError` to reject the worker.
+
+        Returns:
+            The port number.
+
+        Raises:
+            ExecutorError: The address cannot be bound, the certificates are unusable, or TLS is required but not
+                configured.
         """
         from quorate.executor.remote_workers.access import Access  # other programs need not load gRPC
         from quorate.executor.remote_workers.listener import WorkerListener
@@ -295,10 +441,27 @@ class Executor:
     # Functions.
 
     def submit(self, function: Callable[..., Any], /, *args: object, **kwargs: object) -> TaskFuture:
-        """Runs any importable function in a worker process; waits while the executor is full.
+        """Run a function in a worker process, starting the executor if necessary.
 
-        Arguments and result travel as msgpack: plain values only (PayloadError). If its process dies of a neighbour's fault after the
-        function ended, it runs again.
+        The call blocks while the executor is full. Arguments and results are serialized with MessagePack, never
+        pickled. A function that fails is not retried. However, it runs again if its process is lost for an unrelated
+        reason before the outcome is reported.
+
+        Args:
+            function: A function or coroutine function that a worker process can import by name. If it is declared with
+                `@handler`, options such as `timeout_s` apply.
+            *args: Positional arguments for the function.
+            **kwargs: Keyword arguments for the function.
+
+        Returns:
+            A future for the function's return value.
+
+        Raises:
+            HandlerError: The function cannot be imported by name, for example because it is a lambda or a nested
+                function.
+            HandlerLoadError: The executor could not start.
+            PayloadError: The arguments cannot be encoded.
+            ExecutorStopped: The executor has stopped.
         """
         found = self._submitted.locate(function)
         with self._starting:
@@ -313,53 +476,91 @@ class Executor:
 
     @property
     def fork_server_pid(self) -> int | None:
-        """The process that forks the runners; None while there is none."""
+        """Process ID of the fork server, which starts the worker processes, or `None` if it is not running."""
         return self._owner.supervisor.fork_server_pid
 
     zygote_pid = fork_server_pid  # the name of 0.1
 
     @property
     def limits(self) -> Limits:
+        """The current limits, as given to the constructor or to `tune`."""
         return self._limits
 
     def tune(self, limits: Limits) -> None:
-        """From now on these limits, all of them."""
+        """Replace all concurrency limits, rate limits and pauses.
+
+        Args:
+            limits: The complete new set. Any limit that it omits is removed.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
         self._limits = limits
         self._intake.post(lambda: self._owner.scheduler.tune(limits, time.monotonic()))
 
     def tell(self, labels: Sequence[Label]) -> None:
-        """What others have learnt: the whole set, it replaces what was told before."""
+        """Provide labels from other executors, to be used for handlers that this one has not measured yet.
+
+        Args:
+            labels: The complete set, which replaces the labels of earlier calls.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
         told = tuple(labels)
         self._intake.post(lambda: self._owner.scheduler.tell(told, time.monotonic()))
 
     def labels(self) -> list[Label]:
-        """What was learnt here."""
+        """Return the labels that this executor has learned from its own measurements."""
         return self._intake.call(self._owner.labels.labels)
 
     def reasons(self) -> list[Reason]:
-        """The last decisions, each with its why, oldest first."""
+        """Return up to 500 recent scheduling decisions with their reasons, oldest first."""
         return self._intake.call(self._owner.scheduler.reasons)[-REASONS_MAX:]
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
-        """Whether a task of this handler that was offered, and has not ended, runs or waits."""
+        """Report whether an unfinished task is queued or running.
+
+        Args:
+            seq: The `seq` of a task that was offered and has not finished.
+            handler: The task's handler.
+            kind: The task's kind.
+
+        Returns:
+            The task's run time, process and lane, and its handler's concurrency. An unknown `seq` appears as queued.
+        """
         return self._intake.call(lambda: self._owner.commands.place(seq, handler, kind))
 
     def use(self, handlers: Collection[str]) -> Mapping[str, tuple[int, int]]:
-        """Of each of these handlers how many tasks wait here, and how many run, behind all limits that were given before."""
+        """Count the queued and running tasks of some handlers, after applying all earlier `tune` calls.
+
+        Args:
+            handlers: Names of the handlers.
+
+        Returns:
+            A `(queued, running)` pair for each name.
+        """
         return self._intake.call(partial(self._owner.commands.use, handlers))
 
     def longest(self, count: int) -> list[RunningTask]:
-        """What runs here, the longest first, at most `count`."""
+        """List the tasks that have been running for the longest time.
+
+        Args:
+            count: Maximum number of tasks.
+
+        Returns:
+            The key, handler, kind, lane and run time of each task, longest first.
+        """
         return self._intake.call(lambda: self._owner.commands.longest(count))
 
     def sources(self) -> list[SourceStatistics]:
-        """Where handlers come from, and what became of each source."""
+        """Return the state, handlers and latest error of every source."""
         return self._intake.call(lambda: self._owner.versions.statistics(self.handlers))
 
     def runs(self) -> Mapping[str, HandlerRuns]:
-        """By handler, since the start."""
+        """Return run counts and timing histograms since the executor started, by handler name."""
         return self._intake.call(self._owner.scheduler.tally.counts)
 
     def statistics(self) -> ExecutorStatistics:
-        """A picture of now."""
+        """Return a snapshot of the lanes, handlers, runners and task counts."""
         return self._intake.call(self._owner.commands.statistics)

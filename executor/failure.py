@@ -1,4 +1,4 @@
-"""What a function under `@on_failure` is told."""
+"""The argument of `on_failure` hooks."""
 
 from __future__ import annotations
 
@@ -7,8 +7,17 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failure:
-    """One run that failed. `error`: what the handler raised, with its traceback; `TaskTimedOut` or `TaskDied` where its process was ended,
-    or ended by itself, before it could raise anything. The task may run again: `quorate dead` lists those that do not."""
+    """A failed run, as passed to an `on_failure` hook.
+
+    The task may still be retried. Tasks that have failed permanently are listed by `quorate dead`.
+
+    Attributes:
+        handler: Name of the handler.
+        key: Key of the task.
+        attempt: Attempt number of the failed run.
+        error: The exception that the handler raised, with its traceback. If the worker process was killed or crashed
+            before the handler could raise anything, this is a `TaskTimedOut` or `TaskDied`.
+    """
 
     handler: str
     key: int

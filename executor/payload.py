@@ -134,7 +134,20 @@ class Encoded(bytes):
 
 
 def encode_value(value: object) -> bytes:
-    """One value as bytes; raises PayloadError."""
+    """Encode a return value as MessagePack.
+
+    Besides the types that `encode_arguments` accepts, this function converts sets, paths, enums, dataclasses, pydantic
+    models, `timedelta` and `time` to plain values.
+
+    Args:
+        value: The value.
+
+    Returns:
+        The encoded value, at most `PAYLOAD_BYTES_MAX` (900,000) bytes long.
+
+    Raises:
+        PayloadError: The value contains an unsupported type, is nested more than 100 levels deep, or is too large.
+    """
     if type(value) is Encoded:
         return _bounded(value, "value")
     return _encode(value, "value", nearest_value)
@@ -147,7 +160,18 @@ def encode_lost(why: str) -> bytes:
 
 
 def decode_value(data: bytes) -> Any:
-    """The value of `encode_value`, tuples as lists; raises PayloadError."""
+    """Decode a return value, such as `Outcome.result`. Decoding never runs code from the data.
+
+    Args:
+        data: The result of `encode_value`.
+
+    Returns:
+        The value. Tuples are returned as lists.
+
+    Raises:
+        PayloadError: The data is malformed or too large, it names an unknown time zone, or it records that the
+            handler's return value could not be encoded.
+    """
     return _decode(data)
 
 
@@ -163,12 +187,37 @@ def lost_value(data: bytes) -> str | None:
 
 
 def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
-    """The arguments of one call as bytes; raises PayloadError."""
+    """Encode the arguments of a call as MessagePack, for `Task.arguments`.
+
+    The supported types are `None`, `bool`, 64-bit `int`, `float`, `str`, `bytes`, `list`, `tuple`, `dict` with `str` or
+    `int` keys, `datetime` with a time zone, `date`, `Decimal` and `UUID`. A value that equals one of these, such as an
+    `IntEnum` member, is converted.
+
+    Args:
+        args: Positional arguments.
+        kwargs: Keyword arguments.
+
+    Returns:
+        The encoded arguments, at most `PAYLOAD_BYTES_MAX` (900,000) bytes long.
+
+    Raises:
+        PayloadError: An argument contains an unsupported type or is nested too deeply, or the arguments are too large.
+    """
     return _encode([list(args), dict(kwargs)], "arguments", equal_value)
 
 
 def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
-    """Positional and named arguments of `encode_arguments`; raises PayloadError."""
+    """Decode the arguments of a call. Decoding never runs code from the data.
+
+    Args:
+        data: The result of `encode_arguments`.
+
+    Returns:
+        The positional arguments and the keyword arguments. Tuples are returned as lists.
+
+    Raises:
+        PayloadError: The data is not valid encoded arguments, is too large, or names an unknown time zone.
+    """
     value = _decode(data)
     # Plain checks: the same as a `match` costs 2 us, and every task passes here.
     if type(value) is list and len(value) == 2:

@@ -66,11 +66,36 @@ _TIMED_OUT = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retry:
-    """How often a handler is run in all, and how long a task waits after a failure.
+    """A retry policy: the maximum number of attempts, and exponential backoff with full jitter.
 
-    `on`: other rules for some errors, by class or name ("ValueError", "requests.exceptions.Timeout"); None there: no retry. `never`: errors
-    that are not worth a second run. `TaskDied` and `TaskTimedOut` stand for a worker's death and for a time limit. `RetryLater` may be
-    named too: its wait is its own, the rule says how often.
+    After the nth failure, the delay is a random time between zero and `min(cap_s, base_s * 2 ** (n - 1))`. The defaults
+    give ten attempts over about four minutes on average. After the last attempt, the task moves to the dead-letter
+    queue.
+
+    ```python
+    Retry(max_attempts=6, on={ConnectionError: Retry(max_attempts=50)}, never=(ValueError,))
+    ```
+
+    In `on` and `never`, identify an exception by its class, its full name (`"requests.exceptions.Timeout"`) or its bare
+    name (`"Timeout"`). The most specific class wins, and each rule counts its failures separately. Three classes have a
+    special meaning:
+
+    - `TaskTimedOut` selects runs that exceeded `timeout_s`.
+    - `TaskDied` selects worker crashes. Without a rule, a task fails permanently after three crashes, or after
+      `max_attempts` if that is lower.
+    - `RetryLater` limits how often a handler can postpone its task. The exception still determines the delay.
+
+    Args:
+        max_attempts: Maximum number of attempts, including the first, from 1 to 1,000,000.
+        base_s: Longest delay after the first failure, in seconds.
+        cap_s: Longest delay after any failure, in seconds. It must be between `base_s` and 366 days.
+        on: Separate policies for specific exceptions; `None` disables retries for that exception. These policies cannot
+            have an `on` or `never` of their own.
+        never: Exceptions that are not retried.
+
+    Raises:
+        HandlerError: A value is invalid, an exception appears in both `on` and `never`, or the two have more than 50
+            entries in total.
     """
 
     max_attempts: int = 10
@@ -109,7 +134,15 @@ class Retry:
         object.__setattr__(self, "never", never)
 
     def rule(self, classes: Sequence[str]) -> tuple[str, Retry | None]:
-        """The rule for an error of these classes, and its name; None: no retry."""
+        """Find the rule that applies to an exception.
+
+        Args:
+            classes: Names of the exception's class and its base classes, most specific first, as in `Fault.classes`.
+
+        Returns:
+            The rule's name and its policy. The name is empty for the main policy, and the policy is `None` if the
+            exception is not retried.
+        """
         for each in classes:
             for name in (each, each.rpartition(".")[2]):
                 if name in self.on:
@@ -121,12 +154,22 @@ class Retry:
         return OWN, self
 
     def to_fields(self) -> list[object]:
-        """As plain values, for the hello of a worker."""
+        """Return the policy as a list of plain values, which a worker sends to its node."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: object) -> Retry:
-        """From a hello; raises HandlerError when the values make no policy."""
+        """Rebuild a policy from plain values.
+
+        Args:
+            fields: The result of `to_fields`.
+
+        Returns:
+            The policy.
+
+        Raises:
+            HandlerError: The values are not a valid policy.
+        """
         try:
             return from_fields(Retry, fields)
         except (TypeError, ValueError):
@@ -143,7 +186,12 @@ def _name(named: object) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Again:
-    """It runs again in `after_s`. `rule` has one failure more."""
+    """A decision from `decide` to retry the task.
+
+    Attributes:
+        after_s: Delay before the next attempt, in seconds.
+        rule: Name of the rule whose failure count the caller must increment.
+    """
 
     after_s: float
     rule: str
@@ -151,7 +199,11 @@ class Again:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GiveUp:
-    """It does not. `why`: for people; empty: the error says it all."""
+    """A decision from `decide` not to retry the task.
+
+    Attributes:
+        why: Human-readable reason, or empty if the error itself is explanation enough.
+    """
 
     why: str = ""
 
@@ -160,7 +212,14 @@ MISFIT_WAITS = Retry(max_attempts=65, base_s=1.0, cap_s=60.0)  # an hour
 
 
 def fault_of(outcome: Outcome) -> Fault:
-    """What ended it, also where no runner lived to tell."""
+    """Describe why a run failed, in the form that `decide` needs.
+
+    Args:
+        outcome: The outcome of the failed run.
+
+    Returns:
+        The fault that the runner reported. For a crash or a timeout, a fault that names `TaskDied` or `TaskTimedOut`.
+    """
     if outcome.status is Status.DIED:
         return Fault(classes=_DIED)
     if outcome.status is Status.TIMED_OUT:
@@ -171,7 +230,17 @@ def fault_of(outcome: Outcome) -> Fault:
 def decide(
     policy: Retry | None, fault: Fault, failures: Mapping[str, int], random: Callable[[], float]
 ) -> Again | GiveUp:
-    """`failures`: of the attempts before this one, by rule. `random()`: from 0 to 1."""
+    """Decide whether and when to retry a failed task.
+
+    Args:
+        policy: The handler's retry policy, or `None` if retries are disabled.
+        fault: The failure, from `fault_of`.
+        failures: Number of earlier failures for each rule name, not counting this one.
+        random: Function that returns a number between 0 and 1, used for jitter.
+
+    Returns:
+        `Again` with the delay, or `GiveUp`.
+    """
     if fault.is_final:
         return GiveUp()
     if MISFIT in fault.classes[:1]:

@@ -88,20 +88,44 @@ def _importable(module: str, place: str) -> tuple[str, str | None]:
 
 
 class TaskFuture(Future[Any]):
-    """The run of one submitted function."""
+    """The `concurrent.futures.Future` that `Executor.submit` returns.
+
+    `result()` returns the function's return value, or raises one of these exceptions:
+
+    - `TaskFailed`: the function raised an exception.
+    - `TaskTimedOut`: the function exceeded its time limit.
+    - `TaskDied`: the worker process exited during the run.
+    - `PayloadError`: the return value could not be encoded or decoded.
+    - `ExecutorStopped`: the executor stopped before the function started.
+    - `concurrent.futures.CancelledError`: the task was cancelled.
+
+    Args:
+        cancel: Function that requests the cancellation. The executor supplies it.
+    """
 
     def __init__(self, cancel: Callable[[], bool]) -> None:
         super().__init__()
         self._ask_to_cancel = cancel
 
     def cancel(self) -> bool:
-        """Takes the task back while it waits, interrupts it while it runs. It counts as cancelled once it has really ended."""
+        """Remove the task from the queue, or interrupt it if it is running.
+
+        `cancelled()` becomes true only after the task has actually stopped.
+
+        Returns:
+            Whether the cancellation was requested, or the task was already cancelled. `False` if it finished in another
+            way.
+        """
         if self.done():
             return self.cancelled()
         return self._ask_to_cancel()
 
     def conclude(self, outcome: Outcome) -> None:
-        """What became of it."""
+        """Complete the future. Only the executor calls this method.
+
+        Args:
+            outcome: The outcome of the run, which becomes the future's result or exception.
+        """
         if outcome.status is Status.CANCELLED:
             super().cancel()
             self.set_running_or_notify_cancel()

@@ -1,20 +1,20 @@
-"""Runs a handler in your own tests, at once and in this thread, as a worker would.
+"""Run a handler or its check in a unit test, in the calling thread.
 
-Arguments and return value go through the same bytes as in a cluster, so a test finds what cannot be sent. The context is real: progress is
-recorded, `context.logger` and prints are kept, the time limit is kept. What the handler raises, `run` raises.
+Arguments and return values are serialized as in a cluster, so a test finds values that cannot be sent. The handler gets
+a real `Context`: progress and output are recorded, and the time limit is enforced.
 
-    from quorate.executor.testing import run
+```python
+from quorate import checks, testing
 
-    def test_thumbnail() -> None:
-        ran = run(thumbnail, "cat.png", width=64, key=7)
-        assert ran.value == "cat-64.png"
-        assert ran.progress[-1].done == 1
+def test_thumbnail() -> None:
+    ran = testing.run(thumbnail, "cat.png", width=64, key=7)
+    assert ran.value == "cat-64.png"
+    assert ran.progress[-1].done == 1
 
-`check` asks the handler's check, as after a crash:
-
-    def test_a_payment_that_was_made_is_found() -> None:
-        run(pay, "order-7", 100, key=7)
-        assert check(pay, "order-7", 100, key=7).answer is Answer.DONE
+def test_the_check_finds_a_payment() -> None:
+    testing.run(pay, "order-7", 100, key=7)
+    assert testing.check(pay, "order-7", 100, key=7).answer is checks.Answer.DONE
+```
 """
 
 from __future__ import annotations
@@ -42,8 +42,14 @@ from quorate.executor.worker_process.task_log import TaskLog
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ran:
-    """What one run gave. `value`: as a client would get it. `progress`: every report, also those that would not leave a
-    worker because they come too fast. `output`: the end of what was printed and logged."""
+    """The result of `run`.
+
+    Attributes:
+        value: The return value after serialization, as a client would receive it.
+        progress: Every progress report, including those that a worker would drop because they are too frequent.
+        output: The last part of the text that the handler printed and logged.
+        sample: Time and memory measurements of the run.
+    """
 
     value: Any
     progress: tuple[Progress, ...]
@@ -61,10 +67,27 @@ def run(
     timeout_s: float | None = None,
     **kwargs: object,
 ) -> Ran:
-    """Runs `function(*args, **kwargs)` as a task; `timeout_s` None: the handler's own limit.
+    """Run a handler once in the calling thread, with a real `Context` and without retries.
 
-    Raises what the handler raises; TimeLimitExceeded when its time is over; PayloadError for arguments or a return value that cannot be
-    sent; TypeError for arguments that do not fit.
+    Any exception that the handler raises propagates to the caller.
+
+    Args:
+        function: The handler, or any other function or coroutine function.
+        *args: Positional arguments for the handler.
+        key: Value of `context.key`.
+        attempt: Value of `context.attempt`.
+        kind: Value of `context.kind`.
+        timeout_s: Time limit in seconds. Defaults to the handler's `timeout_s`.
+        **kwargs: Keyword arguments for the handler.
+
+    Returns:
+        The return value, progress reports, output and measurements.
+
+    Raises:
+        TimeLimitExceeded: The handler exceeded the time limit.
+        PayloadError: The arguments or the return value cannot be encoded.
+        TypeError: The arguments do not match the handler's signature.
+        HandlerError: The handler returned unfinished work, such as a list of coroutines.
     """
     found = _registered(function)
     call = HandlerCall(found, found.declaration.name)
@@ -110,9 +133,23 @@ def check(
     timeout_s: float | None = None,
     **kwargs: object,
 ) -> CheckResult:
-    """Asks the check of the handler `function` about this task, in this thread; `timeout_s` None: its check_timeout_s.
+    """Call a handler's check in the calling thread, as a node would after a crash.
 
-    Whatever the check does, the answer is a result; too late is UNKNOWN. Raises HandlerError for a handler without a check.
+    Args:
+        function: The handler whose check is called.
+        *args: The task's positional arguments.
+        key: Value of `context.key`.
+        attempt: Value of `context.attempt`.
+        kind: Value of `context.kind`.
+        timeout_s: Time limit in seconds. Defaults to the handler's `check_timeout_s`.
+        **kwargs: The task's keyword arguments.
+
+    Returns:
+        The check's answer and reason. The answer is `Answer.UNKNOWN` if the check raises an exception or times out.
+
+    Raises:
+        HandlerError: The handler has no check.
+        PayloadError: The arguments cannot be encoded.
     """
     found = check_as_handler(_registered(function))
     if found is None:

@@ -1,5 +1,6 @@
-"""The fixtures that pytest finds where Quorate is installed. They are loaded at each start of pytest, so they import nothing before a test
-asks for them.
+"""Fixtures that pytest registers automatically when Quorate is installed.
+
+This module is loaded at every start of pytest, so it imports Quorate only when a test requests a fixture.
 """
 
 from __future__ import annotations
@@ -15,7 +16,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def quorate_client() -> Iterator[MemoryClient]:
-    """Every client of the application leads to a cluster in memory; this one also tells what was submitted, and runs it."""
+    """Redirect every Quorate client to a new in-memory cluster for the duration of the test.
+
+    Tasks are only recorded until the test calls `run_all()` or `run(task)`, or sets `at_once = True`.
+
+    Yields:
+        A `MemoryClient`, which lists the submitted tasks, runs them and moves the clock.
+    """
     from quorate.testing import in_memory
 
     with in_memory() as client:
@@ -24,7 +31,14 @@ def quorate_client() -> Iterator[MemoryClient]:
 
 @pytest.fixture
 def quorate_async_client(quorate_client: MemoryClient) -> AsyncMemoryClient:
-    """The same cluster, for tests that are coroutines."""
+    """Provide an asynchronous client for the in-memory cluster of `quorate_client`.
+
+    Args:
+        quorate_client: The fixture whose cluster is shared.
+
+    Returns:
+        An `AsyncMemoryClient`.
+    """
     from quorate.testing import AsyncMemoryClient
 
     return AsyncMemoryClient(cluster=quorate_client.cluster)

@@ -1,4 +1,4 @@
-"""For the tests of an application: clients without a cluster, and single runs of handlers. See docs/use/testing.md."""
+"""Test an application without a cluster: in-memory clients, and single runs of handlers. See docs/use/testing.md."""
 
 from quorate.cluster.testing.memory_clients import AsyncMemoryClient, MemoryClient, in_memory
 from quorate.cluster.testing.memory_cluster import SubmittedTask

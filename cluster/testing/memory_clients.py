@@ -1,9 +1,11 @@
-"""The clients of a test: real ones that lead to a cluster in memory. With them the test sees what was submitted, runs it, moves the clock.
+"""Clients for tests, which are connected to an in-memory cluster. They can list tasks, run them and move the clock.
 
-def test_an_order_is_confirmed_by_mail(quorate_client):         # or: with in_memory() as client
+```python
+def test_an_order_is_confirmed_by_mail(quorate_client):  # or: with in_memory() as client
     shop.place_order(7)
     assert [str(task) for task in quorate_client.submitted] == ["send_mail('order 7')"]
     quorate_client.run_all()
+```
 """
 
 from __future__ import annotations
@@ -37,12 +39,16 @@ class _InMemory:
 
     @property
     def submitted(self) -> list[SubmittedTask]:
-        """All tasks that the cluster has taken, in that order, also those that have run."""
+        """All tasks that the cluster has accepted, oldest first, including those that have already run."""
         return self.cluster.submitted()
 
     @property
     def at_once(self) -> bool:
-        """Each task runs before its submit returns. Else they are only recorded, until `run_all` or `run`."""
+        """Whether eager mode is on. You can assign to this property.
+
+        In eager mode, a task that is due runs before its submit returns. Otherwise tasks are only recorded until you
+        call `run_all` or `run`.
+        """
         return self.cluster.runs.at_once
 
     @at_once.setter
@@ -51,7 +57,24 @@ class _InMemory:
 
 
 class MemoryClient(_InMemory, Client):
-    """`at_once`: as the attribute. `now`: what its clock shows at first, say for a schedule; by default the time."""
+    """A `Client` that is connected to an in-memory cluster, for tests.
+
+    The cluster runs the handlers that are declared in this process, so import their modules first. Waiting moves the
+    cluster's clock instead of sleeping, and retries have no backoff. Calls that concern lanes, limits, pauses or
+    members raise `Refused`. Other clients are not affected; use `in_memory` to redirect them too.
+
+    Args:
+        at_once: Eager mode: run each task before its submit returns. By default, tasks are only recorded until you call
+            `run_all` or `run`.
+        now: Initial time of the cluster's clock, which keeps running from there. Defaults to the current time.
+        cluster: The `cluster` attribute of another in-memory client, to share its tasks. `at_once` and `now` are then
+            ignored.
+
+    Attributes:
+        cluster: The in-memory cluster.
+        submitted: All accepted tasks as `SubmittedTask` values, oldest first, including those that have already run.
+        at_once: Whether eager mode is on. You can change it at any time.
+    """
 
     def __init__(
         self, *, at_once: bool = False, now: datetime | None = None, cluster: MemoryTransports | None = None
@@ -60,15 +83,34 @@ class MemoryClient(_InMemory, Client):
         super().__init__(ADDRESS)
 
     def run_all(self) -> TaskCounts:
-        """Runs all tasks that are due, and what these submit. -> how many ended how: `assert not client.run_all().dead`."""
+        """Run all tasks that are due, including the tasks that they submit.
+
+        A handler's exception is not raised here. To detect failures, write `assert not client.run_all().dead`.
+
+        Returns:
+            The tasks that were run, counted by their current state.
+        """
         return drive(self.cluster.runs.run_all())
 
     def run(self, task: Keyed | int) -> None:
-        """This one, also before it is due. Its handle tells how it ended. Raises `LookupError` if it was never submitted."""
+        """Run one task, even if it is not due yet. Use the task's handle to get its outcome.
+
+        Args:
+            task: A task handle, an item of `submitted`, or a key.
+
+        Raises:
+            LookupError: The task was never submitted to this cluster.
+        """
         drive(self.cluster.runs.run(_key(task)))
 
     def advance(self, seconds: float) -> None:
-        """Moves the clock: schedules fire, and with `at_once` what is due runs, each at its time."""
+        """Move the cluster's clock forward.
+
+        Schedules fire and delayed tasks become due. In eager mode, each of these tasks also runs at its due time.
+
+        Args:
+            seconds: How far to move the clock.
+        """
         drive(self.cluster.runs.advance(seconds))
 
     def _new_transport(self) -> Transport:
@@ -76,7 +118,21 @@ class MemoryClient(_InMemory, Client):
 
 
 class AsyncMemoryClient(_InMemory, AsyncClient):
-    """The twin of `MemoryClient`. Coroutine functions run in the loop of the test."""
+    """An `AsyncClient` that is connected to an in-memory cluster, for tests. See `MemoryClient`.
+
+    Coroutine handlers run in the test's event loop, and plain handlers run in a thread.
+
+    Args:
+        at_once: Eager mode: run each task before its submit returns.
+        now: Initial time of the cluster's clock. Defaults to the current time.
+        cluster: The `cluster` attribute of another in-memory client, to share its tasks. `at_once` and `now` are then
+            ignored.
+
+    Attributes:
+        cluster: The in-memory cluster.
+        submitted: All accepted tasks as `SubmittedTask` values, oldest first, including those that have already run.
+        at_once: Whether eager mode is on. You can change it at any time.
+    """
 
     def __init__(
         self, *, at_once: bool = False, now: datetime | None = None, cluster: MemoryTransports | None = None
@@ -85,12 +141,32 @@ class AsyncMemoryClient(_InMemory, AsyncClient):
         super().__init__(ADDRESS)
 
     async def run_all(self) -> TaskCounts:
+        """Run all tasks that are due, including the tasks that they submit. Handlers' exceptions are not raised.
+
+        Returns:
+            The tasks that were run, counted by their current state.
+        """
         return await drive_awaited(self.cluster.runs.run_all())
 
     async def run(self, task: Keyed | int) -> None:
+        """Run one task, even if it is not due yet. Use the task's handle to get its outcome.
+
+        Args:
+            task: A task handle, an item of `submitted`, or a key.
+
+        Raises:
+            LookupError: The task was never submitted to this cluster.
+        """
         await drive_awaited(self.cluster.runs.run(_key(task)))
 
     async def advance(self, seconds: float) -> None:
+        """Move the cluster's clock forward.
+
+        Schedules fire and delayed tasks become due. In eager mode, each of these tasks also runs at its due time.
+
+        Args:
+            seconds: How far to move the clock.
+        """
         await drive_awaited(self.cluster.runs.advance(seconds))
 
     def _new_transport(self) -> Transport:
@@ -99,8 +175,18 @@ class AsyncMemoryClient(_InMemory, AsyncClient):
 
 @contextmanager
 def in_memory(*, at_once: bool = False, now: datetime | None = None) -> Iterator[MemoryClient]:
-    """Within it every `Client` and `AsyncClient` of this process leads to one cluster in memory, whenever it was made, and so does the one
-    that is given. Afterwards they lead where they did."""
+    """Redirect every `Client` and `AsyncClient` in this process to a new in-memory cluster.
+
+    Use it in a `with` statement. It also affects clients that were created earlier. When the block ends, all clients
+    return to their previous cluster.
+
+    Args:
+        at_once: Eager mode: run each task before its submit returns. By default, tasks are only recorded.
+        now: Initial time of the cluster's clock. Defaults to the current time.
+
+    Yields:
+        A `MemoryClient` for the cluster.
+    """
     client = MemoryClient(at_once=at_once, now=now)
     before = use_transports(client.cluster)
     moved = {one: one.move() for one in list(clients) if not isinstance(one, _InMemory)}

@@ -1,7 +1,9 @@
-"""Did it happen? Checks of exactly-once handlers: `@handler(guarantee="exactly-once", check=checks.sql(connect))`. See
-docs/use/checks.md.
+"""Checks for exactly-once handlers. After a crash, a check finds out whether a task's side effect happened.
 
-The checks that ask another machine are loaded when they are first named: their libraries take each worker process 25 ms."""
+Declare one with `@handler(guarantee="exactly-once", check=checks.sql(connect))`. See docs/use/checks.md.
+
+`email` and `http` are imported on first use, because their libraries add 25 ms to the start of a worker process.
+"""
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any

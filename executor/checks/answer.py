@@ -20,17 +20,38 @@ CheckReturn = CheckResult | Answer | bool | None
 
 @runtime_checkable
 class Check(Protocol):
-    """What stands at `@handler(check=...)`; called with the context and the arguments of the task in question.
+    """The protocol for the `check` option of `@handler`: a callable that reports whether a task's effect happened.
 
-    `is_fencing`: it excludes a late effect of an earlier attempt by itself (a unique row, an exclusive file, an idempotency key).
-    `settle_s`: of one that only observes: how long after the end of an attempt its effect may still be on the way; it is not asked before.
+    A wrong `Answer.DONE` loses the effect, and a wrong `Answer.NOT_DONE` duplicates it. `Answer.UNKNOWN` is always
+    safe: it delays the task, and eventually requires an operator's decision. Return it after any error.
     """
 
     @property
-    def is_fencing(self) -> bool: ...
+    def is_fencing(self) -> bool:
+        """Whether the target system rejects a duplicate effect, by a unique row, file or idempotency key.
+
+        A check that is not fencing is called an observing check. It cannot prevent a late effect of an earlier attempt.
+        """
+        ...
+
     @property
-    def settle_s(self) -> float: ...
-    def __call__(self, context: Context, /, *args: Any, **kwargs: Any) -> CheckReturn | Awaitable[CheckReturn]: ...
+    def settle_s(self) -> float:
+        """Seconds to wait for a late effect before an observing check is called. It must then be greater than 0."""
+        ...
+
+    def __call__(self, context: Context, /, *args: Any, **kwargs: Any) -> CheckReturn | Awaitable[CheckReturn]:
+        """Report whether the task's effect has happened.
+
+        Args:
+            context: The context of the task.
+            *args: The task's positional arguments.
+            **kwargs: The task's keyword arguments.
+
+        Returns:
+            A `CheckResult`, an `Answer`, `True` (done), `False` (not done) or `None` (unknown), or an awaitable of one
+            of these. Any other value, or an exception, counts as unknown.
+        """
+        ...
 
 
 def read_answer(said: object) -> CheckResult:

@@ -21,7 +21,20 @@ from quorate.executor.task import Answer, CheckResult
 def ask(
     check: Check, context: Context, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
 ) -> CheckResult:
-    """The answer; a check that is a coroutine gets an event loop of its own. Its time is limited by the runner."""
+    """Call a check from synchronous code.
+
+    An asynchronous check runs in a new event loop. This function sets no time limit; in a handler, `TimeLimitExceeded`
+    and `TaskCancelled` propagate as usual.
+
+    Args:
+        check: The check. Use `as_check` to convert a plain function.
+        context: The context of the task.
+        args: The task's positional arguments.
+        kwargs: The task's keyword arguments.
+
+    Returns:
+        The answer, with credentials removed from its reason. It is `Answer.UNKNOWN` if the check raises an exception.
+    """
     try:
         said = check(context, *args, **(kwargs or {}))
         if inspect.isawaitable(said):
@@ -39,7 +52,21 @@ async def ask_async(
     *,
     timeout_s: float | None = None,
 ) -> CheckResult:
-    """The answer; UNKNOWN after `timeout_s`. A thread that is late is left alone: the built-in checks end by their own time limits."""
+    """Call a check without blocking the event loop.
+
+    A synchronous check runs in a thread, which is not interrupted when the time limit expires.
+
+    Args:
+        check: The check. Use `as_check` to convert a plain function.
+        context: The context of the task.
+        args: The task's positional arguments.
+        kwargs: The task's keyword arguments.
+        timeout_s: Time limit in seconds, or `None` for no limit.
+
+    Returns:
+        The answer, with credentials removed from its reason. It is `Answer.UNKNOWN` if the check raises an exception or
+        times out.
+    """
     deadline = asyncio.timeout(timeout_s)
     try:
         async with deadline:

@@ -18,7 +18,19 @@ from quorate.executor.task import CheckResult
 
 
 class AsyncSqlCheck:
-    """`connect()` gives a new connection, or what must be awaited to get one: `lambda: psycopg.AsyncConnection.connect(DSN)`."""
+    """The asynchronous version of `checks.sql`, for psycopg, asyncpg and aiosqlite.
+
+    Both versions use the same table and rows, so a handler can switch between them.
+
+    Args:
+        connect: Function that returns an awaitable of a new connection, such as `lambda:
+            psycopg.AsyncConnection.connect(DSN)`.
+        table: Name of the table that stores the keys, optionally with a schema. It is created if it is missing.
+        scope: Name that separates clusters which share the table: up to 64 letters, digits, dots and underscores.
+
+    Raises:
+        HandlerError: `table` or `scope` is invalid.
+    """
 
     is_fencing = True
     settle_s = 0.0
@@ -33,7 +45,21 @@ class AsyncSqlCheck:
 
     @asynccontextmanager
     async def transaction(self, context: Context) -> AsyncIterator[Any]:
-        """A connection of `connect()` with the mark in it: committed with what the block does, rolled back if the block raises."""
+        """Open a connection and a transaction in which the task key is already inserted.
+
+        The transaction is committed when the `async with` block ends, or rolled back if the block raises. The
+        connection is then closed.
+
+        Args:
+            context: The context of the task.
+
+        Yields:
+            The connection.
+
+        Raises:
+            AlreadyMarked: Another attempt has already committed. Let the exception propagate.
+            HandlerError: The connection is an aiosqlite connection in autocommit mode.
+        """
         async with self._opened() as connection:
             begin = getattr(connection, "transaction", None)
             if begin is not None:  # psycopg and asyncpg
@@ -51,7 +77,17 @@ class AsyncSqlCheck:
                 raise
 
     async def mark(self, connection: Any, context: Context) -> None:
-        """Writes the key in the transaction of `connection`. Raises as `checks.sql` does, AlreadyMarked above all: let it pass."""
+        """Insert the task key in your own transaction, which you then commit together with your writes.
+
+        Args:
+            connection: The handler's asynchronous connection.
+            context: The context of the task.
+
+        Raises:
+            AlreadyMarked: Another attempt has already committed. Let the exception propagate, so that your transaction
+                is rolled back.
+            HandlerError: The connection is in autocommit mode and has no open transaction.
+        """
         require_transaction(connection)
         if is_sqlite(connection):
             await connection.execute(self._text.create)
@@ -65,7 +101,7 @@ class AsyncSqlCheck:
             raise
 
     async def prepare(self) -> None:
-        """Makes the table if it is missing. Called by itself when first needed."""
+        """Create the table if it is missing. This happens automatically on first use. Driver errors propagate."""
         async with self._opened() as connection:
             await self._prepare(connection)
 
@@ -80,7 +116,16 @@ class AsyncSqlCheck:
         self._is_prepared = True
 
     async def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
-        """DONE if the row is there. Any trouble with the data base is UNKNOWN."""
+        """Look up the task key in the table.
+
+        Args:
+            context: The context of the task.
+            *args: Ignored.
+            **kwargs: Ignored.
+
+        Returns:
+            Done if the row exists, not done if it does not, and unknown after any database error.
+        """
         try:
             async with self._opened() as connection:
                 await self._prepare(connection)

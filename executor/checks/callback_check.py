@@ -20,7 +20,23 @@ SETTLE_S = 60.0  # for a service that answers at once and shows within a minute 
 
 
 class CallbackCheck:
-    """Observing, unless `is_fencing=True` says that the system asked takes each key once."""
+    """A check that calls your own function.
+
+    The function takes the handler's parameters, optionally including `context`, and can be a coroutine function. It
+    returns `True` (done), `False` (not done), `None` (unknown), an `Answer` or a `CheckResult`. An exception counts as
+    unknown.
+
+    Args:
+        target: The function, or its name as `"module:function"`. A name is imported after all handler modules, so the
+            function's module can import them without a cycle.
+        is_fencing: Set this only if the target system itself rejects a second effect with the same key.
+        settle_s: Seconds to wait for a late effect before the check is called. Defaults to 60, or to 0 for a fencing
+            check.
+
+    Raises:
+        HandlerError: `target` is neither callable nor a valid name, or `settle_s` is negative, or is 0 for a check that
+            is not fencing.
+    """
 
     def __init__(
         self,
@@ -49,11 +65,18 @@ class CallbackCheck:
 
     @property
     def is_coroutine(self) -> bool:
-        """False of a name that was not imported yet."""
+        """Whether the function is a coroutine function. `False` for a name that has not been imported yet."""
         return inspect.iscoroutinefunction(self._target if self._function is None else self._function)
 
     def load(self) -> Callable[..., CheckReturn | Awaitable[CheckReturn]]:
-        """Imports the function if that was not done yet. Raises HandlerLoadError with the reason."""
+        """Import the function if it was given by name and has not been imported yet.
+
+        Returns:
+            The function.
+
+        Raises:
+            HandlerLoadError: The name cannot be imported, or refers to something that is not callable.
+        """
         if self._function is None:
             found: object = self._target
             if isinstance(found, str):
@@ -71,12 +94,32 @@ class CallbackCheck:
         return self._function
 
     def __call__(self, context: Context, /, *args: Any, **kwargs: Any) -> CheckReturn | Awaitable[CheckReturn]:
+        """Call the function. Its exceptions propagate; `ask` converts them to an unknown answer.
+
+        Args:
+            context: The context of the task, which is passed on if the function has a `context` parameter.
+            *args: The task's positional arguments.
+            **kwargs: The task's keyword arguments.
+
+        Returns:
+            The function's return value.
+        """
         function = self.load()
         return function(*args, **kwargs, **({"context": context} if self._wants_context else {}))
 
 
 def as_check(given: object) -> Check:
-    """What was written at `check=`, as a check: one of `checks`, any object of that shape, a function, or "module:function"."""
+    """Convert any valid value of the `check` option of `@handler` to a `Check`.
+
+    Args:
+        given: An object that implements `Check`, a function, or `"module:function"`.
+
+    Returns:
+        `given` if it is already a check, otherwise `checks.callback(given)`.
+
+    Raises:
+        HandlerError: `given` is none of these, or its `settle_s` is invalid.
+    """
     if isinstance(given, Check) and not isinstance(given, type):
         require_settle(repr(given), is_fencing=given.is_fencing, settle_s=given.settle_s)
         return given

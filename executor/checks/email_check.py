@@ -44,7 +44,30 @@ PORTS = {Security.TLS: 993, Security.PLAIN: 143}
 
 
 class EmailCheck:
-    """`domain`: of the message ids, one of your own. `password`: the word itself or a function that gives it; never shown."""
+    """An observing check that searches an IMAP mailbox for the task's email by its Message-ID.
+
+    The handler calls `stamp` on the message and makes sure that the mailbox gets a copy, through Bcc or the provider's
+    Sent folder. Never delete messages from that mailbox. The check does not work with providers that replace the
+    Message-ID.
+
+    Args:
+        host: Host name of the IMAP server.
+        user: IMAP user name.
+        password: The password, or a function that returns it. It never appears in answers or logs.
+        domain: A domain that you own, used in the Message-ID.
+        mailbox: Name of the mailbox, in IMAP's modified UTF-7. It is opened read-only.
+        port: IMAP port. Defaults to 993, or to 143 with `security="plain"`.
+        security: `"tls"`, or `"plain"` for a server on the same machine. STARTTLS is not supported.
+        settle_s: Seconds to wait for a message that is still in transit before the check is called.
+        timeout_s: Time limit for the whole lookup, in seconds.
+        scope: Name that separates clusters which share the mailbox: up to 64 letters, digits, dots and underscores.
+        tls: TLS context, for example for a private certificate authority. Defaults to the system's trusted
+            certificates.
+
+    Raises:
+        HandlerError: `security`, `domain`, `mailbox` or `scope` is invalid, or `settle_s` or `timeout_s` is not
+            positive.
+    """
 
     is_fencing = False
 
@@ -89,17 +112,41 @@ class EmailCheck:
         return f"checks.email({self._host!r}, mailbox={self._mailbox!r})"
 
     def message_id(self, context: Context) -> str:
-        """ "<quorate-42@example.com>", the same for every attempt."""
+        """Return the task's Message-ID, which is the same in every attempt.
+
+        Args:
+            context: The context of the task.
+
+        Returns:
+            An ID such as `<quorate-42@example.com>`.
+        """
         return f"<{public_identity(context, self._scope)}@{self._domain}>"
 
     def stamp(self, message: EmailMessage, context: Context) -> EmailMessage:
-        """Gives the mail its id, in place of one that it has; the mail itself comes back."""
+        """Set the Message-ID header of a message, replacing any existing one.
+
+        Args:
+            message: The message, which is modified in place.
+            context: The context of the task.
+
+        Returns:
+            The same message.
+        """
         del message["Message-ID"]
         message["Message-ID"] = self.message_id(context)
         return message
 
     def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
-        """DONE if the mailbox has the mail. Any trouble with the server is UNKNOWN."""
+        """Search the mailbox for the task's Message-ID.
+
+        Args:
+            context: The context of the task.
+            *args: Ignored.
+            **kwargs: Ignored.
+
+        Returns:
+            Done if the message is in the mailbox, not done if it is not, and unknown after a server error or a timeout.
+        """
         password = self._password() if callable(self._password) else self._password
         wanted = self.message_id(context)
         where = f"mailbox {self._mailbox!r} at {self._host}"

@@ -28,7 +28,22 @@ ATTEMPTS_TIDIED_MAX = 100
 
 
 class FileCheck:
-    """`path` is absolute and has `{key}` in its last part."""
+    """A fencing check that is based on one file per task.
+
+    If the task's effect is a file, create it with `write` or `open`. For an action that cannot be verified afterward,
+    such as printing a label, use `once`.
+
+    The directory must already exist, be shared by all nodes, and be on a file system that supports hard links.
+
+    Args:
+        path: Absolute path with `{key}` in the file name, such as `"/srv/reports/{key}.pdf"`.
+        scope: Name that separates clusters which share the directory: up to 64 letters, digits, dots and underscores.
+            With a scope, `{key}` is replaced by `SCOPE-KEY`.
+
+    Raises:
+        HandlerError: `path` is relative, `{key}` is missing from the file name or appears in the directory, or `scope`
+            is invalid.
+    """
 
     is_fencing = True
     settle_s = 0.0
@@ -51,18 +66,50 @@ class FileCheck:
         return f"checks.file({str(self._template)!r}, scope={self._scope!r})"
 
     def path(self, context: Context) -> Path:
-        """The final file of this task."""
+        """Return the path of a task's file.
+
+        Args:
+            context: The context of the task.
+
+        Returns:
+            The path with `{key}` replaced. The file may not exist yet.
+        """
         return self._template.with_name(self._template.name.replace("{key}", identity(context, self._scope)))
 
     def write(self, context: Context, data: bytes) -> Path:
-        """The whole result at once; its path. Raises AlreadyMarked if another attempt was faster: let it pass."""
+        """Create the task's file atomically, and flush it to disk.
+
+        Args:
+            context: The context of the task.
+            data: The complete contents.
+
+        Returns:
+            The path of the file.
+
+        Raises:
+            AlreadyMarked: Another attempt has already created the file. Let the exception propagate.
+            OSError: The file cannot be written.
+        """
         with self.open(context) as file:
             file.write(data)
         return self.path(context)
 
     @contextmanager
     def open(self, context: Context) -> Iterator[BinaryIO]:
-        """A new file to write the result to; it gets its final name when the block ends, and vanishes if the block raises."""
+        """Open a temporary file that atomically becomes the task's file when the `with` block ends.
+
+        If the block raises, the temporary file is deleted.
+
+        Args:
+            context: The context of the task.
+
+        Yields:
+            A binary file that is open for writing.
+
+        Raises:
+            AlreadyMarked: Another attempt created the file, before or during the block. Let the exception propagate.
+            OSError: The file cannot be written.
+        """
         final = self.path(context)
         if final.exists():
             raise AlreadyMarked(f"{final} exists already")
@@ -81,10 +128,21 @@ class FileCheck:
 
     @contextmanager
     def once(self, context: Context) -> Iterator[None]:
-        """Around an effect that leaves no trace: at most one attempt ever enters the block.
+        """Allow at most one attempt to enter a `with` block.
 
-        Raises AlreadyMarked if another has. If the block raises, the begun mark stays, as the effect may have happened; call `withdraw`
-        where you know that it has not.
+        The marker file `NAME.begun` is created before the block, and renamed to `NAME` after it. If the block raises or
+        the process crashes, the marker stays and the check answers unknown, because the effect may have happened. Call
+        `withdraw` if you know that it did not.
+
+        Args:
+            context: The context of the task.
+
+        Yields:
+            `None`.
+
+        Raises:
+            AlreadyMarked: Another attempt has already entered the block. Let the exception propagate.
+            OSError: The marker file cannot be written.
         """
         final = self.path(context)
         begun = _begun(final)
@@ -100,14 +158,33 @@ class FileCheck:
             self._put(context, final)
 
     def withdraw(self, context: Context) -> None:
-        """Surely nothing has happened in the block of `once`: another attempt may enter it. Only this attempt's own mark goes."""
+        """Remove the marker that this attempt created with `once`, so that another attempt can enter the block.
+
+        Call this only if the effect certainly did not happen. The marker of another attempt is never removed.
+
+        Args:
+            context: The context of the task.
+
+        Raises:
+            OSError: The marker file cannot be read or removed.
+        """
         begun = _begun(self.path(context))
         if begun.exists() and begun.read_text() == _text(context):
             begun.unlink()
             _sync_folder(begun)
 
     def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
-        """DONE if the final file is there; UNKNOWN if it was begun, or if the folder cannot be looked into."""
+        """Look for the task's file.
+
+        Args:
+            context: The context of the task.
+            *args: Ignored.
+            **kwargs: Ignored.
+
+        Returns:
+            Done if the file exists. Unknown if only the `.begun` marker exists, or if the directory is missing or
+            unreadable. Otherwise not done.
+        """
         final = self.path(context)
         begun = _begun(final)
         try:

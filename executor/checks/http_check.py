@@ -29,9 +29,31 @@ _PLACE = "{idempotency_key}"
 
 
 class HttpCheck:
-    """`done`, `not_done`: statuses. `read(status, body)` decides instead, if given, for services whose status is in the body.
+    """A check that asks an HTTP service whether it has processed the task's idempotency key.
 
-    `headers`: what the service wants in each request, credentials too; a function is called each time, and nothing of it is ever shown.
+    The handler adds `headers(context)` to its own request. The check sends a GET request to `status_url`. It does not
+    follow redirects.
+
+    Args:
+        status_url: An http or https URL that contains `{idempotency_key}` and no credentials.
+        done: Status codes that mean the effect happened.
+        not_done: Status codes that mean it did not happen. Every other code means unknown.
+        read: If set, `read(status, body)` decides instead of `done` and `not_done`. It returns `True`, `False`, `None`,
+            an `Answer` or a `CheckResult`. A body larger than 1,000,000 bytes means unknown.
+        headers: Headers for the status request, such as credentials, or a function that returns them for each request.
+            Their values never appear in answers or logs.
+        header: Name of the header that carries the idempotency key.
+        is_fencing: Whether the service deduplicates requests by idempotency key. If it does not, pass `False` and set
+            `settle_s`.
+        settle_s: Seconds to wait for a late request to become visible before the check is called.
+        timeout_s: Time limit for the whole lookup in seconds, not counting name resolution.
+        scope: Name that separates clusters which share the service: up to 64 letters, digits, dots and underscores.
+        tls: TLS context, for example for a private certificate authority. Defaults to the system's trusted
+            certificates.
+
+    Raises:
+        HandlerError: `status_url`, `scope`, `settle_s` or `timeout_s` is invalid, or a status code is in both `done`
+            and `not_done`.
     """
 
     def __init__(
@@ -75,15 +97,38 @@ class HttpCheck:
         return f"checks.http({self._shown!r})"
 
     def idempotency_key(self, context: Context) -> str:
-        """The same for every attempt of the task."""
+        """Return the task's idempotency key, which is the same in every attempt.
+
+        Args:
+            context: The context of the task.
+
+        Returns:
+            `quorate-KEY`, or `quorate-SCOPE-KEY` if the check has a scope.
+        """
         return public_identity(context, self._scope)
 
     def headers(self, context: Context) -> dict[str, str]:
-        """For the handler's own request: `requests.post(url, json=.., headers=check.headers(context), timeout=10)`."""
+        """Return the idempotency header to add to the handler's own request.
+
+        Args:
+            context: The context of the task.
+
+        Returns:
+            A dictionary such as `{"Idempotency-Key": "quorate-42"}`. It does not include the constructor's `headers`.
+        """
         return {self._header: self.idempotency_key(context)}
 
     def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
-        """Never longer than `timeout_s` after the name of the server was found. Redirects are not followed: they are unknown."""
+        """Request the status URL for the task.
+
+        Args:
+            context: The context of the task.
+            *args: Ignored.
+            **kwargs: Ignored.
+
+        Returns:
+            The answer according to `read` or the status code, or unknown after a connection error or a timeout.
+        """
         given = self._headers() if callable(self._headers) else self._headers or {}
         secrets = [*given.values(), *(word for value in given.values() for word in value.split()[1:])]
         url = self._url.replace(_PLACE, self.idempotency_key(context))

@@ -26,7 +26,28 @@ from quorate.executor.task import Answer, CheckResult
 
 
 class SqlCheck:
-    """`connect()` gives a new DB-API connection to the data base of the effect; it should have a connect and a statement time-out."""
+    """A fencing check that records the task key in the same database transaction as the handler's writes.
+
+    The key is unique in its table, so only one attempt can commit, however late another one arrives.
+
+    ```python
+    paid = checks.sql(lambda: psycopg.connect(DSN))
+
+    @handler(guarantee="exactly-once", check=paid)
+    def pay(order, cents, context):
+        with paid.transaction(context) as connection:
+            connection.execute("INSERT INTO payments VALUES (%s, %s)", (order, cents))
+    ```
+
+    Args:
+        connect: Function that returns a new DB-API connection to the database that the handler writes to. Set a
+            connection timeout and a statement timeout on it.
+        table: Name of the table that stores the keys, optionally with a schema. It is created if it is missing.
+        scope: Name that separates clusters which share the table: up to 64 letters, digits, dots and underscores.
+
+    Raises:
+        HandlerError: `table` or `scope` is invalid.
+    """
 
     is_fencing = True
     settle_s = 0.0
@@ -41,9 +62,20 @@ class SqlCheck:
 
     @contextmanager
     def transaction(self, context: Context) -> Iterator[Any]:
-        """A connection of `connect()` with the mark in it: committed with what the block does, rolled back if the block raises.
+        """Open a connection and a transaction in which the task key is already inserted.
 
-        Raises AlreadyMarked like `mark`.
+        The transaction is committed when the `with` block ends, or rolled back if the block raises. The connection is
+        then closed.
+
+        Args:
+            context: The context of the task.
+
+        Yields:
+            The connection.
+
+        Raises:
+            AlreadyMarked: Another attempt has already committed. Let the exception propagate.
+            HandlerError: The connection is in autocommit mode.
         """
         with closing(self._connect()) as connection:
             try:
@@ -57,10 +89,18 @@ class SqlCheck:
                 raise
 
     def mark(self, connection: Any, context: Context) -> None:
-        """Writes the key in the transaction of `connection`, which the handler commits together with its effect.
+        """Insert the task key in your own transaction, which you then commit together with your writes.
 
-        Raises AlreadyMarked if the key is there: let it pass, so that the transaction is rolled back. Waits while another attempt has
-        an open transaction with the same key. Raises HandlerError for a connection that commits by itself.
+        The call blocks while another attempt has an open transaction with the same key.
+
+        Args:
+            connection: The handler's DB-API connection.
+            context: The context of the task.
+
+        Raises:
+            AlreadyMarked: Another attempt has already committed. Let the exception propagate, so that your transaction
+                is rolled back.
+            HandlerError: The connection is in autocommit mode and has no open transaction.
         """
         require_transaction(connection)
         if is_sqlite(connection):
@@ -76,7 +116,11 @@ class SqlCheck:
             raise
 
     def prepare(self) -> None:
-        """Makes the table if it is missing. Called by itself when first needed; call it where tables are made if the handler may not."""
+        """Create the table if it is missing. Errors of the database driver propagate.
+
+        This happens automatically on first use. Call it yourself, for example in a migration, if the handler's database
+        user cannot create tables.
+        """
         with closing(self._connect()) as connection:
             self._prepare(connection)
 
@@ -91,7 +135,16 @@ class SqlCheck:
         self._is_prepared = True
 
     def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
-        """DONE if the row is there. Any trouble with the data base is UNKNOWN."""
+        """Look up the task key in the table.
+
+        Args:
+            context: The context of the task.
+            *args: Ignored.
+            **kwargs: Ignored.
+
+        Returns:
+            Done if the row exists, not done if it does not, and unknown after any database error.
+        """
         try:  # what a driver raises is known to the driver only
             with closing(self._connect()) as connection:
                 self._prepare(connection)

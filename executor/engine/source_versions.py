@@ -22,16 +22,34 @@ TRIAL_S = 60.0
 
 
 class SourceState(StrEnum):
+    """The state of a source of handlers.
+
+    Attributes:
+        LOADING: A runner is loading the source.
+        READY: The source's handlers receive tasks.
+        ON_TRIAL: A new version receives tasks, and the previous version is kept for a rollback. The trial ends when
+            each handler that both versions have has succeeded once, or after one minute.
+        FAILED: The source could not be loaded. Loading is retried with backoff.
+        DISABLED: The source was unloaded.
+    """
+
     LOADING = "loading"
     READY = "ready"
     ON_TRIAL = "on trial"
-    FAILED = "failed"  # it cannot be loaded, and is tried again, less and less often
+    FAILED = "failed"
     DISABLED = "disabled"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceStatistics:
-    """`handlers`: names whose tasks it gets. `why`: its last trouble, for people, or that of the newest version that was refused."""
+    """The status of one source of handlers, as returned by `Executor.sources`.
+
+    Attributes:
+        source: The current version of the source.
+        state: Its state.
+        handlers: Names of the handlers whose tasks it receives.
+        why: Its latest error, or the reason why a newer version was rejected. Empty if there is none.
+    """
 
     source: Source
     state: SourceState = SourceState.LOADING

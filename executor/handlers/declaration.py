@@ -24,15 +24,30 @@ NAME_CHARS_MAX = 200
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Handler:
-    """One declared handler. `lane` None means: measured. `timeout_s` None means: no limit.
+    """The declaration of a handler: its name and options, without its code.
 
-    `threads`: it may run beside others in threads of one process. `isolate`: never beside others, surely killed. `max_running`: how many
-    of it may run at once on one node. `recycle_after`: a process is replaced after so many tasks of it, for handlers that leak. `retry`
-    None: one attempt.
-    `guarantee` None: the cluster's default. `check` None: it has none. `parameters`: what it can be called with, as `parameters.py` writes
-    it; None: unknown. `module`: the Python module that defines it, if known.
-    `source`: where it comes from, as the node notes at the hello. `finishes_when_cancelled`: a
-    cancellation without `kill` prevents further attempts but does not interrupt the running one.
+    `@handler` creates the declaration, and workers report it to their node. See `handler` for details of the options.
+
+    Attributes:
+        name: Name under which tasks are submitted, 1 to 200 characters.
+        lane: Fixed lane, or `None` to choose the lane by measurement.
+        guarantee: Delivery guarantee, or `None` for the cluster's default.
+        timeout_s: Time limit for one run in seconds, or `None` for no limit.
+        version: Version string that is reported to the node.
+        is_async: Whether the handler is a coroutine function.
+        isolate: Whether the handler never shares a process with another running task.
+        threads: Whether the handler is thread-safe and may share a process.
+        max_running: Concurrency limit on each node, or `None` for no limit.
+        recycle_after: Number of this handler's tasks after which a worker process is replaced, or `None`.
+        retry: Retry policy, or `None` for no retries.
+        check: Settings of the handler's check, or `None` if it has no check.
+        parameters: The parameter list as text, such as `"to, subject=, *, copy, **more"`, or `None` if unknown.
+        finishes_when_cancelled: Whether a cancellation without `kill` lets the running attempt finish.
+        module: The Python module that defines the handler, or empty if unknown.
+        source: The source from which the handler was loaded. The node sets this field.
+
+    Raises:
+        HandlerError: An option is invalid, or two options conflict.
     """
 
     name: str
@@ -69,7 +84,19 @@ class Handler:
                 raise HandlerError(f"handler {self.name!r}: {option} is {count!r}; give a whole number from 1")
 
     def promises(self, *, default: Guarantee = Guarantee.AT_LEAST_ONCE, wanted: Guarantee | None = None) -> Guarantee:
-        """What holds for a task of it: `default` is the cluster's, `wanted` what its submit said. Raises HandlerError if that cannot be."""
+        """Determine the guarantee that applies to a task of this handler.
+
+        Args:
+            default: The cluster's default guarantee.
+            wanted: The guarantee that the submit requested, if any.
+
+        Returns:
+            `wanted` if given, otherwise the handler's guarantee, otherwise `default`.
+
+        Raises:
+            HandlerError: `wanted` would override a guarantee other than at-least-once, or the result is exactly-once
+                and the handler has no check.
+        """
         own = self.guarantee or default
         if wanted is not None and wanted is not own and own is not Guarantee.AT_LEAST_ONCE:
             raise HandlerError(
@@ -82,7 +109,7 @@ class Handler:
         return promised
 
     def check_handler(self) -> Handler | None:
-        """Its check, as the handler that the executor takes it for: like it, but for what follows from the check itself."""
+        """Return the declaration under which the executor runs this handler's check, or `None` without a check."""
         if self.check is None:
             return None
         waits = self.lane is not None and self.lane.resource is Resource.IO
@@ -99,12 +126,22 @@ class Handler:
         )
 
     def to_fields(self) -> list[object]:
-        """As plain values, for the hello of a worker."""
+        """Return the declaration as a list of plain values, which a worker sends to its node."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: list[object]) -> Handler:
-        """From a hello; raises HandlerError when the values make no declaration."""
+        """Rebuild a declaration from plain values.
+
+        Args:
+            fields: The result of `to_fields`.
+
+        Returns:
+            The declaration, with the default `source`.
+
+        Raises:
+            HandlerError: The values are not a valid declaration.
+        """
         try:
             return from_fields(Handler, fields)
         except (TypeError, ValueError):

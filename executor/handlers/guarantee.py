@@ -18,19 +18,42 @@ CHECK_OF = "check of "
 
 
 class Guarantee(StrEnum):
+    """A delivery guarantee, which determines what happens to a task when its node dies during a run.
+
+    Attributes:
+        AT_LEAST_ONCE: The task runs again, so the handler should be idempotent.
+        EXACTLY_ONCE: The handler's check is called, and the task runs again only if its effect did not happen.
+        AT_MOST_ONCE: The task is abandoned and never runs again.
+    """
+
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
     AT_MOST_ONCE = "at-most-once"
 
 
 class CheckWhen(StrEnum):
-    RECOVERY = "recovery"  # before every run but the first undisturbed one
-    ALWAYS = "always"  # before that one too
+    """When the check of an exactly-once task is called.
+
+    Attributes:
+        RECOVERY: Before a run, if an earlier attempt may have run.
+        ALWAYS: Before every run, including the first.
+    """
+
+    RECOVERY = "recovery"
+    ALWAYS = "always"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckTerms:
-    """What the node knows of a check. `is_fencing`, `settle_s`: as in `quorate.executor.checks.Check`. `timeout_s`: of one question."""
+    """The settings of a handler's check that the node needs. The check's code stays in the worker.
+
+    Attributes:
+        when: When the check is called.
+        is_fencing: Whether the target system rejects a duplicate effect. See `quorate.checks.Check`.
+        settle_s: Seconds to wait for a late effect before an observing check is called.
+        timeout_s: Time limit for one call of the check, in seconds.
+        is_async: Whether the check is a coroutine function.
+    """
 
     when: CheckWhen = CheckWhen.RECOVERY
     is_fencing: bool = False
@@ -39,12 +62,22 @@ class CheckTerms:
     is_async: bool = False
 
     def to_fields(self) -> list[object]:
-        """As plain values."""
+        """Return the settings as a list of plain values."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: list[object]) -> CheckTerms:
-        """Raises HandlerError when the values make no sense."""
+        """Rebuild the settings from plain values.
+
+        Args:
+            fields: The result of `to_fields`.
+
+        Returns:
+            The settings.
+
+        Raises:
+            HandlerError: The values are not valid settings.
+        """
         try:
             return from_fields(CheckTerms, fields)
         except (TypeError, ValueError):

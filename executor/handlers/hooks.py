@@ -35,21 +35,62 @@ def on_modules_loaded(function: H, /) -> H:
 
 
 def on_worker_start(function: H, /) -> H:
-    """Runs `function()` once in every worker process, in the order of declaration; it may be a coroutine function."""
+    """Register a function that runs once in each worker process, before its first task.
+
+    Use this decorator to create expensive resources that tasks share, such as a connection or a model. Hooks run in the
+    order of declaration. If one raises an exception, the worker accepts no tasks and the error is reported.
+
+    Args:
+        function: A function or coroutine function without parameters.
+
+    Returns:
+        The function, unchanged.
+
+    Raises:
+        HandlerError: `function` is not callable, or is a generator function.
+    """
     _add(_start, "on_worker_start", function)
     return function
 
 
 def on_worker_stop(function: H, /) -> H:
-    """Runs `function()` once when a worker process ends by itself, last declared first; it may be a coroutine function."""
+    """Register a function that runs once when a worker process shuts down gracefully.
+
+    Hooks run in reverse order of declaration. If one raises an exception, the error is reported and the others still
+    run. A worker that is killed runs no stop hooks, so do not rely on them for correctness.
+
+    Args:
+        function: A function or coroutine function without parameters.
+
+    Returns:
+        The function, unchanged.
+
+    Raises:
+        HandlerError: `function` is not callable, or is a generator function.
+    """
     _add(_stop, "on_worker_stop", function)
     return function
 
 
 def on_failure(function: F, /) -> F:
-    """Calls `function(failure)` soon after each run that failed; it may be a coroutine function. What was set for the run in context
-    variables is set there too. One that does not return costs later failures their report, and tasks nothing. A
-    process that is killed takes along what it had not told yet."""
+    """Register a function that is called after each failed run, for example to notify an error tracker.
+
+    The hook is also called for runs that will be retried, but not for cancellations, `RetryLater` or arguments that do
+    not match the handler's signature. It runs on a separate thread of a worker process, with a copy of the run's
+    context variables, so it never delays tasks.
+
+    Delivery is best effort. Each process queues up to 100 reports and drops further ones while the hook is slow or
+    blocked. A process that is killed loses its queued reports.
+
+    Args:
+        function: A function or coroutine function that takes a `Failure`.
+
+    Returns:
+        The function, unchanged.
+
+    Raises:
+        HandlerError: `function` is not callable, or is a generator function.
+    """
     _add(_failure, "on_failure", function)
     return function
 

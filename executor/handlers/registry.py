@@ -91,14 +91,52 @@ def handler(
     retry: Retry | None = RETRY,
     finishes_when_cancelled: bool = False,
 ) -> F | Callable[[F], F]:
-    """Declares a function or coroutine function as a handler and returns it unchanged. The options are those of `Handler`.
+    """Declare a function or coroutine function as a task handler.
 
-    A plain function has its process to itself while it runs, so module variables are its own. `threads=True`: it shares nothing, or guards
-    what it shares, and may run beside others in threads; many that wait then need one process.
+    Use the decorator with or without options. If the function has a parameter named `context`, it receives a `Context`
+    for the current run.
 
-    `check`: one of `quorate.checks`, a function with the handler's parameters, or "module:function"; asked before a run that may be a
-    second one, with `check_when="always"` before each. `settle_s`: how long an effect may be on its way, if the check should not say it.
-    Raises HandlerError for a wrong declaration and for a name that another function already has.
+    ```python
+    @handler(timeout_s=30, retry=Retry(max_attempts=5))
+    def send_mail(to: str, context: Context) -> None: ...
+    ```
+
+    By default, a plain function has its worker process to itself while it runs, so it does not need to be thread-safe.
+    Coroutine functions run concurrently in an event loop.
+
+    Args:
+        function: The function, when the decorator is used without parentheses.
+        name: Name under which tasks are submitted, 1 to 200 characters. Defaults to the function's name. It must not
+            start with `"check of "`.
+        lane: `"cpu-short"`, `"cpu-long"`, `"io-short"` or `"io-long"`. By default, Quorate measures the handler and
+            chooses its lane.
+        guarantee: `"at-least-once"`, `"exactly-once"` or `"at-most-once"`. Defaults to the cluster's guarantee.
+        check: Reports whether a task's side effect has already happened. Pass a check from `quorate.checks`, a function
+            with the handler's parameters, or `"module:function"`. Required for exactly-once, and not allowed for
+            at-most-once.
+        check_when: `"recovery"` calls the check only if an earlier attempt may have run. `"always"` calls it before
+            every run.
+        check_timeout_s: Time limit for one call of the check, in seconds.
+        settle_s: Seconds to wait for a late side effect before an observing check is called. Defaults to the check's
+            own value.
+        timeout_s: Time limit for one run, in seconds. At the limit, `TimeLimitExceeded` is raised in the handler, and
+            five seconds later its process is killed. By default there is no limit.
+        version: Version string that is reported to the node.
+        isolate: Never share a process with another running task, so that the handler can always be killed. Cannot be
+            combined with `threads`.
+        threads: The handler is thread-safe, so many of its I/O-bound tasks can run in the threads of one process.
+        max_running: Concurrency limit for this handler on each node. By default there is no limit.
+        recycle_after: Replace a worker process after about this many tasks of the handler, for example because it leaks
+            memory.
+        retry: Retry policy. The default allows ten attempts with exponential backoff, and `None` disables retries.
+        finishes_when_cancelled: Do not interrupt a running attempt when its task is cancelled without `kill`. The
+            cancellation still prevents further attempts.
+
+    Returns:
+        The function, unchanged, or a decorator if `function` is omitted.
+
+    Raises:
+        HandlerError: An option is invalid, two options conflict, or another function already has the same handler name.
     """
 
     def declare(target: F) -> F:

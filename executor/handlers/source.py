@@ -33,22 +33,39 @@ PATH = "path"
 
 
 class Kind(StrEnum):
-    """How a source is loaded."""
+    """The type of a `Source`, which determines how it is loaded.
 
-    PYTHON = "python"  # parts: names of modules
-    JAVA = "java"  # parts: jars; each option is one of the JVM, without a value
-    NATIVE = "native"  # parts: shared libraries with C functions
-    HTTP = "http"  # parts: "name=url" of services that are handlers
-    REMOTE = "remote"  # runners that come by themselves
+    Attributes:
+        PYTHON: `Source.parts` are module names.
+        JAVA: `Source.parts` are paths of jars, and each option name is a JVM option.
+        NATIVE: `Source.parts` are paths of shared libraries that implement `quorate.h`.
+        HTTP: `Source.parts` are `NAME=URL` strings, one for each service.
+        REMOTE: The handlers belong to remote workers, which connect to the executor themselves.
+    """
+
+    PYTHON = "python"
+    JAVA = "java"
+    NATIVE = "native"
+    HTTP = "http"
+    REMOTE = "remote"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """`name`: for people, and what its versions share. `parts`: what is loaded, as its kind says. `options`: name and value of what its
-    loader may want to know besides.
+    """A set of handlers that are loaded together: Python modules, jars, C libraries or HTTP services.
 
-    `form`: its runners are of this one; None: of the form that suits each handler, as measured. What has to run alone does so in a process
-    in any case.
+    Each source has its own runners, so a source that fails to load does not affect the others. To deploy new code, pass
+    `Executor.load` a source with the same name and a different version.
+
+    Attributes:
+        name: Display name, which all versions of the source share.
+        kind: How the source is loaded.
+        parts: The modules, files or services to load. See `Kind`.
+        version: Version string.
+        options: `(name, value)` pairs for the loader. For Python, each `("path", directory)` pair is searched for
+            modules before the node's own path.
+        form: The type of runner to use, or `None` to choose it for each handler by measurement. A task that must run
+            alone always gets a process to itself.
     """
 
     name: str
@@ -63,21 +80,32 @@ class Source:
 
     @property
     def is_remote(self) -> bool:
+        """Whether the handlers belong to remote workers."""
         return self.kind is Kind.REMOTE
 
     def again(self) -> Source:
-        """The same, to be loaded anew: "1.4" becomes "1.4+1"."""
+        """Return a copy with a new version, for reloading: `1.4` becomes `1.4+1`, and then `1.4+2`."""
         version, _, count = self.version.rpartition("+")
         again = f"{version}+{int(count) + 1}" if version and count.isdecimal() else f"{self.version}+1"
         return replace(self, version=again)
 
     def to_fields(self) -> list[object]:
-        """As plain values, for the start of a worker."""
+        """Return the source as a list of plain values, which is sent to a starting worker."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: object) -> Source:
-        """Raises FrameError when the values make no source."""
+        """Rebuild a source from plain values.
+
+        Args:
+            fields: The result of `to_fields`.
+
+        Returns:
+            The source.
+
+        Raises:
+            FrameError: The values are not a valid source.
+        """
         try:
             return from_fields(Source, fields)
         except (TypeError, ValueError):
@@ -93,7 +121,15 @@ def of_modules(modules: tuple[str, ...]) -> Source:
 
 
 def of_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Source:
-    """Java handlers of these jars, in one JVM with these options ("-Xmx1g"). It has threads that run in parallel, so one is enough."""
+    """Create a source for Java handlers. They run in parallel threads of one JVM.
+
+    Args:
+        jars: Paths of the jars.
+        options: JVM options, such as `"-Xmx1g"`.
+
+    Returns:
+        A source named `java`.
+    """
     return Source(
         name="java",
         kind=Kind.JAVA,
@@ -104,10 +140,26 @@ def of_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Source:
 
 
 def of_libraries(libraries: Sequence[str]) -> Source:
-    """C handlers of these shared libraries. One task at a time in a process: C code may be neither safe for threads nor stopped."""
+    """Create a source for C handlers.
+
+    Each process runs one task at a time, because C code may not be thread-safe and cannot be interrupted.
+
+    Args:
+        libraries: Paths of shared libraries that implement `quorate.h`.
+
+    Returns:
+        A source named `native`.
+    """
     return Source(name="native", kind=Kind.NATIVE, parts=tuple(map(str, libraries)), form=Form.PROCESS)
 
 
 def of_services(services: Sequence[str]) -> Source:
-    """HTTP services as handlers, "name=url" each. All that is done here is to wait for them."""
+    """Create a source whose handlers send each task to an HTTP service, from an event loop.
+
+    Args:
+        services: One `NAME=URL` string for each handler.
+
+    Returns:
+        A source named `http`.
+    """
     return Source(name="http", kind=Kind.HTTP, parts=tuple(services), form=Form.LOOP)

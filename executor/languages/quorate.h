@@ -1,6 +1,7 @@
-/* Handlers of Quorate in C, or in anything that makes a shared library with C functions.
+/* The C API for Quorate handlers. Any language that can build a shared library with C functions can use it.
  *
- * A library defines QUORATE_HANDLERS, quorate_run, quorate_free, and quorate_check if a handler has a check:
+ * A library defines QUORATE_HANDLERS, quorate_run and quorate_free. If a handler has a check, the library also defines
+ * quorate_check. For example:
  *
  *     #include "quorate.h"
  *
@@ -14,11 +15,16 @@
  *
  *     void quorate_free(uint8_t *out) { free(out); }
  *
- *     cc -shared -fPIC -o greet.so greet.c        quorate node --native greet.so
+ * Build the library and load it:
  *
- * It runs in processes of its own, one task at a time, always on the same thread: nothing here needs to be safe for threads, and a crash
- * costs one attempt of the task that ran. Arguments and results are msgpack; the functions below read and write the simple ones, any
- * msgpack library does the rest.
+ *     cc -shared -fPIC -o greet.so greet.c
+ *     quorate node --native greet.so
+ *
+ * The library runs in dedicated worker processes. Each process runs one task at a time, always on the same thread, so
+ * your code does not need to be thread-safe. A crash uses up one attempt of the task that was running.
+ *
+ * Arguments and results are encoded as MessagePack. The helper functions below read numbers, strings and bytes, and
+ * write strings and bytes. Use a MessagePack library for other types.
  */
 #ifndef QUORATE_H
 #define QUORATE_H
@@ -35,69 +41,88 @@ extern "C" {
 #define QUORATE_ABI 2
 
 /* cdef: from here */
-/* What a handler says about itself; what is left out or 0 is not set. They mean the same as in Python. */
+/* The declaration of a handler. Fields that are omitted, NULL or 0 take their defaults. The options have the same
+ * meaning as those of @handler in Python. */
 typedef struct quorate_handler {
-    const char *name;
-    const char *lane;       /* "cpu-short", "cpu-long", "io-short", "io-long"; else it is measured */
-    const char *guarantee;  /* "at-least-once", "exactly-once" (needs has_check), "at-most-once"; else that of the cluster */
-    const char *version;
-    double timeout_s;       /* then context->is_cancelled is set, and the process is killed 5 seconds later */
-    int max_running;        /* at once on one node */
-    int max_attempts;       /* in all */
-    int has_check;          /* quorate_check knows of it */
-    int is_fencing;         /* the system that is asked takes each key once: no effect can still be on its way */
-    double settle_s;        /* else: seconds after which an effect has surely arrived; 60 if not set */
+    const char *name;       /* name under which tasks are submitted */
+    const char *lane;       /* "cpu-short", "cpu-long", "io-short" or "io-long"; default: chosen by measurement */
+    const char *guarantee;  /* "at-least-once", "exactly-once" (needs has_check) or "at-most-once"; default: the cluster's */
+    const char *version;    /* version string that is reported to the node; default: "1" */
+    double timeout_s;       /* time limit: context->is_cancelled is then set, and the process is killed 5 seconds later */
+    int max_running;        /* concurrency limit on each node; default: no limit */
+    int max_attempts;       /* maximum number of attempts, including the first; default: 10 */
+    int has_check;          /* nonzero if quorate_check supports this handler */
+    int is_fencing;         /* nonzero if the target system rejects a second effect with the same key */
+    double settle_s;        /* without is_fencing: seconds to wait for a late effect before checking; default: 60 */
 } quorate_handler;
 
-/* One run of one task. */
+/* The context of the current run. It is valid only during the call that receives it. */
 typedef struct quorate_context {
-    uint64_t key;               /* the task's unique number */
-    uint32_t attempt;           /* 1 for the first run, rising */
-    volatile int is_cancelled;  /* look at it in long loops: the task was cancelled or its time is over */
-    double after_s;             /* for you to set before QUORATE_LATER */
-    const char *kind;
-    void (*progress)(double done, double total, const char *note); /* total below 0: not known */
-    void (*log)(const char *line);                                 /* is kept with the task; what is printed is not */
-    const char *trace; /* W3C traceparent of the submit, "" if it was in no trace */
+    uint64_t key;               /* the task's unique ID, the same in every attempt */
+    uint32_t attempt;           /* attempt number; starts at 1 and increases */
+    volatile int is_cancelled;  /* nonzero once the task is cancelled or has timed out; poll it in long loops */
+    double after_s;             /* delay in seconds; set it before you return QUORATE_LATER */
+    const char *kind;           /* the `kind` option of the submit, or "" */
+    void (*progress)(double done, double total, const char *note); /* reports progress; total < 0 means unknown */
+    void (*log)(const char *line);                                 /* saves a line with the task; stdout is not saved */
+    const char *trace;          /* W3C traceparent of the submit, or "" if the submit was not traced */
 } quorate_context;
-/* What quorate_run returns. But for QUORATE_DONE, `out` holds a message for people, as plain text, or stays NULL. */
+
+/* Return values of quorate_run. With any value except QUORATE_DONE, `*out` is a plain-text error message or NULL. */
 enum {
-    QUORATE_DONE = 0,   /* `out`: the result as msgpack, or NULL for none */
-    QUORATE_FAILED = 1, /* it runs again, as its retries say */
-    QUORATE_NEVER = 2,  /* running it again cannot help */
-    QUORATE_LATER = 3   /* it runs again in context->after_s */
+    QUORATE_DONE = 0,   /* success; `*out` is the result as MessagePack, or NULL for no result */
+    QUORATE_FAILED = 1, /* failure; the task is retried according to its retry policy */
+    QUORATE_NEVER = 2,  /* permanent failure; the task is not retried */
+    QUORATE_LATER = 3   /* run the task again after context->after_s seconds */
 };
 
-/* What quorate_check returns: did the effect of this key happen? */
+/* Return values of quorate_check. Return QUORATE_UNKNOWN after any error: a wrong answer loses or repeats the effect. */
 enum { QUORATE_UNKNOWN = 0, QUORATE_HAPPENED = 1, QUORATE_DID_NOT = 2 };
 
+/* You define this function. It runs one task of the handler `name`.
+ *
+ * `in` and `in_size` are the encoded arguments. `*out` is initially NULL. To return a result or an error message, store
+ * a buffer in `*out` and its length in `*out_size`, for example with quorate_give.
+ *
+ * Returns QUORATE_DONE, QUORATE_FAILED, QUORATE_NEVER or QUORATE_LATER. */
 int quorate_run(const char *name, const uint8_t *in, size_t in_size, uint8_t **out, size_t *out_size, quorate_context *context);
+
+/* You define this function if any handler sets has_check. It reports whether the side effect of the task context->key
+ * has happened, and receives the same name and arguments as quorate_run.
+ *
+ * Returns QUORATE_HAPPENED, QUORATE_DID_NOT or QUORATE_UNKNOWN. */
 int quorate_check(const char *name, const uint8_t *in, size_t in_size, quorate_context *context);
-void quorate_free(uint8_t *out); /* called with each `out` that is not NULL */
+
+/* You define this function. It frees a buffer that quorate_run stored in `*out`, and is never called with NULL. */
+void quorate_free(uint8_t *out);
 
 extern int quorate_abi;
-extern quorate_handler quorate_handlers[]; /* ends with one that has no name */
+extern quorate_handler quorate_handlers[]; /* terminated by an entry whose name is NULL */
 /* cdef: to here */
 
+/* Defines the library's table of handlers. Use it once, followed by an array initializer that ends with {0}. */
 #define QUORATE_HANDLERS           \
     int quorate_abi = QUORATE_ABI; \
     quorate_handler quorate_handlers[] =
 
-/* Reading arguments. They are [[by position ..], {by name ..}]. */
+/* Reading arguments. They are encoded as a two-element array: [[positional arguments], {keyword arguments}]. */
 
-/* One value, still encoded. `size` 0: there is none. */
+/* One encoded value, which points into the arguments. A `size` of 0 means that the value is missing. */
 typedef struct quorate_value {
     const uint8_t *bytes;
     size_t size;
 } quorate_value;
 
+/* Returns the first `count` bytes as a big-endian unsigned integer. */
 static inline uint64_t quorate_big_endian(const uint8_t *bytes, size_t count) {
     uint64_t value = 0;
     while (count--) value = value << 8 | *bytes++;
     return value;
 }
 
-/* The head of a value: its own bytes, those of its content, and how many values it holds. 0: the bytes end too early, or make no value. */
+/* Parses the header of the value at `at`, where `left` bytes are available. Stores the length of its payload in
+ * `*content`, and the number of directly nested values in `*items` (two for each entry of a map).
+ * Returns the length of the header, or 0 if the data is truncated or invalid. */
 static inline size_t quorate_head(const uint8_t *at, size_t left, size_t *content, size_t *items) {
     static const uint8_t fixed[] = {4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17}; /* from 0xca on */
     *content = *items = 0;
@@ -120,7 +145,8 @@ static inline size_t quorate_head(const uint8_t *at, size_t left, size_t *conten
     return *content <= left - 1 - width ? 1 + width : 0;
 }
 
-/* The value that begins here, with all that it holds. */
+/* Returns the complete value that starts at `at`, including nested values. Its size is 0 if the `left` available bytes
+ * are truncated or invalid. */
 static inline quorate_value quorate_first(const uint8_t *at, size_t left) {
     quorate_value value = {at, 0};
     for (size_t open = 1; open; open--) {
@@ -132,7 +158,8 @@ static inline quorate_value quorate_first(const uint8_t *at, size_t left) {
     return value;
 }
 
-/* Text or bytes: where they stand (no 0 ends them) and how many; NULL for anything else. */
+/* Returns a pointer to the contents of a string or bytes value, and stores their length in `*length`. The contents are
+ * not NUL-terminated. Returns NULL if the value is missing or has another type. */
 static inline const char *quorate_data(quorate_value value, size_t *length) {
     size_t items, head = value.size ? quorate_head(value.bytes, value.size, length, &items) : 0;
     uint8_t code = head ? *value.bytes : 0;
@@ -140,7 +167,8 @@ static inline const char *quorate_data(quorate_value value, size_t *length) {
     return is_data ? (const char *)value.bytes + head : NULL;
 }
 
-/* The argument of this position or this name. */
+/* Returns the positional argument `index` (counted from 0), or else the keyword argument `name`. The size of the result
+ * is 0 if neither exists. */
 static inline quorate_value quorate_argument(const uint8_t *in, size_t in_size, size_t index, const char *name) {
     quorate_value none = {NULL, 0};
     size_t content, count, length, at = 1 + quorate_head(in + 1, in_size - 1, &content, &count);
@@ -161,7 +189,7 @@ static inline quorate_value quorate_argument(const uint8_t *in, size_t in_size, 
     return none;
 }
 
-/* A number as a double; `otherwise` for anything else. */
+/* Returns an integer or a 64-bit float as a double. Returns `otherwise` if the value is missing or has another type. */
 static inline double quorate_number(quorate_value value, double otherwise) {
     if (!value.size) return otherwise;
     uint8_t code = *value.bytes;
@@ -184,8 +212,16 @@ static inline double quorate_number(quorate_value value, double otherwise) {
 
 typedef enum { QUORATE_TEXT, QUORATE_BYTES, QUORATE_ENCODED, QUORATE_MESSAGE } quorate_kind;
 
-/* Puts a copy of `data` into `out`, to be freed by free(): as text, as bytes, or as it is (a value that is encoded already; a message).
- * Returns QUORATE_DONE, or QUORATE_FAILED for QUORATE_MESSAGE and without memory. */
+/* Copies `length` bytes of `data` into a new buffer, and stores it in `*out` and `*out_size`. Your quorate_free must
+ * release the buffer with free(). `kind` says what the data is:
+ *
+ *     QUORATE_TEXT     a UTF-8 string result
+ *     QUORATE_BYTES    a bytes result
+ *     QUORATE_ENCODED  a result that is already encoded as MessagePack
+ *     QUORATE_MESSAGE  a plain-text error message
+ *
+ * Returns a value for quorate_run to return: QUORATE_FAILED for QUORATE_MESSAGE or if memory runs out, otherwise
+ * QUORATE_DONE. */
 static inline int quorate_give(uint8_t **out, size_t *out_size, quorate_kind kind, const void *data, size_t length) {
     size_t head = kind <= QUORATE_BYTES ? 5 : 0;
     uint8_t *all = (uint8_t *)malloc(head + length + 1);

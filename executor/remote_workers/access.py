@@ -27,7 +27,17 @@ _HEADER, _SCHEME = "authorization", "Bearer "
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
-    """PEM files. Of a worker with a token only `ca` is needed."""
+    """TLS certificates and an optional token with which a node and its remote workers authenticate each other.
+
+    The worker verifies the node with `ca`. The node verifies the worker's token if it has one configured, and otherwise
+    the worker's certificate. Without certificates, the connection is not encrypted.
+
+    Attributes:
+        ca: PEM file with the certificate of the cluster's certificate authority.
+        certificate: PEM file with this side's certificate. A worker that uses a token does not need one.
+        key: PEM file with the unencrypted private key of `certificate`.
+        token: Shared secret that workers send to the node. See `read_token`.
+    """
 
     ca: Path | None = None
     certificate: Path | None = None
@@ -35,13 +45,27 @@ class Access:
     token: str | None = field(default=None, repr=False)
 
     def server(self) -> grpc.ServerCredentials | None:
-        """None: nothing is encrypted. Raises ExecutorError for a file that cannot be used."""
+        """Build the gRPC credentials for a node.
+
+        Returns:
+            The credentials, or `None` (no encryption) unless all three files are set.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid.
+        """
         if self.certificate is None or self.key is None or self.ca is None:
             return None
         return RenewedCredentials(self.ca, self.certificate, self.key, asks=self.token is None).credentials()
 
     def client(self) -> grpc.ChannelCredentials | None:
-        """The same for the worker's side."""
+        """Build the gRPC credentials for a worker.
+
+        Returns:
+            The credentials, or `None` (no encryption) if `ca` is not set.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid, or `certificate` is set without `key` and `ca`.
+        """
         context_of(self.ca, self.certificate, self.key)
         if self.ca is None:
             return None
@@ -52,7 +76,11 @@ class Access:
         )
 
     def contents(self) -> tuple[bytes, ...]:
-        """Of its files: they differ when one was renewed, or is being replaced."""
+        """Read the three files, so that a caller can detect a renewal.
+
+        Returns:
+            The contents of `ca`, `certificate` and `key`. A file that is not set or cannot be read gives empty bytes.
+        """
         found = []
         for path in (self.ca, self.certificate, self.key):
             try:
@@ -62,16 +90,33 @@ class Access:
         return tuple(found)
 
     def trouble_with(self, node: str) -> str | None:
-        """Why a worker with these files and this node do not get through to each other; None: it is not for the certificates."""
+        """Diagnose a failed connection by attempting a TLS handshake with the node.
+
+        Args:
+            node: The node's `host:port`.
+
+        Returns:
+            A description of the TLS problem, or `None` if TLS is not the cause or the node is unreachable.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid.
+        """
         context = context_of(self.ca, self.certificate, self.key)
         return tls_trouble(node, context, has_certificate=self.certificate is not None)
 
     def headers(self) -> tuple[tuple[str, str], ...]:
-        """What a worker sends with its call."""
+        """Return the gRPC metadata that carries the token, or an empty tuple if there is no token."""
         return () if self.token is None else ((_HEADER, _SCHEME + self.token),)
 
     def lets_in(self, headers: Iterable[tuple[str, str | bytes]]) -> bool:
-        """Whether a call with these headers shows the token, if there is one."""
+        """Verify the token of an incoming call.
+
+        Args:
+            headers: The call's gRPC metadata.
+
+        Returns:
+            `True` if the metadata contains the correct token, or if no token is configured.
+        """
         if self.token is None:
             return True
         shown = next((value for name, value in headers if name == _HEADER), "")
@@ -80,7 +125,17 @@ class Access:
 
 
 def read_token(file: Path | None) -> str | None:
-    """From this file, or else from the environment; None: there is none. Raises ExecutorError."""
+    """Read the token for remote workers from a file or from the environment.
+
+    Args:
+        file: The file that contains the token, or `None` to read `$QUORATE_WORKERS_TOKEN`.
+
+    Returns:
+        The token without surrounding whitespace, or `None` if there is no file and the variable is not set.
+
+    Raises:
+        ExecutorError: The file cannot be read, or the token is not at least 16 printable ASCII characters.
+    """
     try:
         found = os.environ.get(TOKEN_VARIABLE) if file is None else read_text_file(file, or_latin_1=True)
     except UnreadableFile as error:

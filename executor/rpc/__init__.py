@@ -1,4 +1,4 @@
-"""Workers that run elsewhere: any program that speaks `workers.proto`, and `RemoteWorker` for handlers in Python."""
+"""Remote workers: `RemoteWorker` runs Python handlers, and other languages can implement `workers.proto`."""
 
 from quorate.executor.remote_workers.access import Access, read_token
 from quorate.executor.rpc.remote_worker import RemoteWorker

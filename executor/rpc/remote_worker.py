@@ -51,10 +51,31 @@ _log = logging.getLogger(__name__)
 
 
 class RemoteWorker:
-    """Connects to `node` ("host:port", its --workers-listen) and runs tasks of the handlers that `modules` declare, `slots` at once.
+    """Run Python handlers for a node from a separate program, which can be on another machine.
 
-    `access`: what it shows the node. `insecure`: a token may go in plain beyond this machine. `task_log`: as for an `Executor`.
-    `failure`: why the node refuses it; then it has ended.
+    ```python
+    with RemoteWorker("127.0.0.1:7402", ["billing.tasks"]) as worker:
+        worker.wait()
+    ```
+
+    Handlers run in worker processes, as they do on a node. The worker reconnects automatically. If it loses contact
+    with the node for too long, it stops the tasks that need a lease. The `with` statement calls `start` and `stop`.
+
+    Args:
+        node: The `host:port` of the node's `--workers-listen`.
+        modules: Names of Python modules that declare handlers.
+        name: Display name of the worker. Defaults to the host name and process ID.
+        slots: Maximum number of concurrent tasks. Defaults to twice the number of cores, but at least 4.
+        access: TLS certificates or a token for authentication.
+        insecure: Allow sending the token without TLS to an address other than loopback.
+        task_log: Format in which handler output is also written to stderr, as for `Executor`.
+
+    Attributes:
+        failure: Why the worker has stopped, if the node rejected it or it failed. Otherwise `None`.
+
+    Raises:
+        ExecutorError: The files in `access` are unusable, the token would be sent unencrypted, or the operating system
+            is not Linux.
     """
 
     def __init__(
@@ -68,7 +89,6 @@ class RemoteWorker:
         insecure: bool = False,
         task_log: LogForm | None = None,
     ) -> None:
-        """Raises ExecutorError for an `access` that cannot be used."""
         self.failure: str | None = None
         self._node = node
         self._access = access or Access()
@@ -91,12 +111,21 @@ class RemoteWorker:
         self._thread = threading.Thread(target=self._run, name="remote-worker", daemon=True)
 
     def start(self) -> None:
-        """Starts the worker processes, then connects, and goes on trying. Raises HandlerLoadError when the modules cannot be loaded."""
+        """Start the worker processes, and then connect to the node in the background, retrying as needed.
+
+        Raises:
+            HandlerLoadError: The modules cannot be loaded.
+            ExecutorError: The worker has already been started or stopped.
+        """
         self._executor.start()
         self._thread.start()
 
     def stop(self, grace_s: float = 10.0) -> None:
-        """Takes nothing more. What runs may finish within the grace, and the node is told; it gives the rest to other workers."""
+        """Shut down gracefully. The worker accepts no more tasks, and the node reassigns those that do not finish.
+
+        Args:
+            grace_s: Seconds that running tasks get to finish and be reported.
+        """
         self._stopping.set()
         with self._changed:
             self._session.leave()
@@ -107,7 +136,17 @@ class RemoteWorker:
         self._executor.stop(0.0)
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        """Until it has ended, by `stop` or because the node refuses it; False at the deadline. Raises ExecutorError for a refusal."""
+        """Block until the worker has stopped.
+
+        Args:
+            timeout_s: Maximum time to wait in seconds, or `None` for no limit.
+
+        Returns:
+            `True` if the worker has stopped, or `False` if the timeout expired first.
+
+        Raises:
+            ExecutorError: The node rejected the worker, or the worker failed. The message is the same as `failure`.
+        """
         has_ended = self._over.wait(timeout_s)
         if self.failure is not None:
             raise ExecutorError(self.failure)
