@@ -47,13 +47,13 @@ def _settle(verb: str, told: str) -> Callable[[AsyncClient, Asked, str], Told]:
         elif isinstance(asked.get("filter"), dict):
             chosen = dead_filter({str(name): str(value) for name, value in asked["filter"].items()})
         else:
-            raise Refused("which dead tasks? Choose some, or all that are shown")
+            raise Refused("no dead tasks were selected: pass names or a filter")
         count, errors = 0, Counter[str]()
         async for page in client.settle_dead(verb, chosen, who=who):
             count += sum(not one.error for one in page.tasks)
             errors.update(one.error for one in page.tasks if one.error)
-            yield f"{count:,} {told}; {page.looked:,} of {page.total:,} records looked through"
-        yield f"{count:,} {told}" + "".join(f"; {times:,} not: {error}" for error, times in errors.most_common(3))
+            yield f"{count:,} {told}; {page.looked:,} of {page.total:,} records searched"
+        yield f"{count:,} {told}" + "".join(f"; {times:,} failed: {error}" for error, times in errors.most_common(3))
 
     return settle
 
@@ -70,13 +70,13 @@ def _resolve(decision: str, told: str) -> Callable[[AsyncClient, Asked, str], To
             if keys:
                 yield await some(client, keys, who)
                 count += len(keys)
-        yield f"{count:,} tasks decided"
+        yield f"{count:,} tasks resolved"
 
     async def some(client: AsyncClient, keys: Sequence[int], who: str) -> str:
         answers = await client.resolve_doubts(keys, decision, who=who)
         errors = Counter(one.error for one in answers if one.error)
         well = len(answers) - sum(errors.values())
-        return f"{well:,} {told}" + "".join(f"; {times:,} not: {error}" for error, times in errors.most_common(3))
+        return f"{well:,} {told}" + "".join(f"; {times:,} failed: {error}" for error, times in errors.most_common(3))
 
     return resolve
 
@@ -103,7 +103,7 @@ def _schedule(verb: str, told: str) -> Callable[[AsyncClient, Asked, str], Told]
         name = _text(asked, "name")
         if verb == "run":
             handle = await client.schedules.run(name, who=who)
-            yield f"{name} runs now, as task {handle.key}"
+            yield f"{name} was submitted as task {handle.key}"
             return
         acts = {"pause": client.schedules.pause, "resume": client.schedules.resume, "remove": client.schedules.remove}
         await acts[verb](name, who=who)
@@ -115,36 +115,36 @@ def _schedule(verb: str, told: str) -> Callable[[AsyncClient, Asked, str], Told]
 async def rename(client: AsyncClient, asked: Asked, who: str) -> Told:
     old, new = _text(asked, "old"), _text(asked, "new")
     await client.rename_handler(old, new, who=who)
-    yield f"tasks of {old} run as {new}"
+    yield f"tasks of {old} now run as {new}"
 
 
 async def unrename(client: AsyncClient, asked: Asked, who: str) -> Told:
     old = _text(asked, "old")
     await client.unrename_handler(old, who=who)
-    yield f"{old} has its own name again"
+    yield f"the rename of {old} was undone"
 
 
 async def reload(client: AsyncClient, asked: Asked, who: str) -> Told:
     name = _text(asked, "name")
     await client.reload_handlers(name)
-    yield f"{name} is loaded anew on every node"
+    yield f"{name} is being reloaded on every node"
 
 
 ACTS: Mapping[str, Callable[[AsyncClient, Asked, str], Told]] = {
     "cancel": cancel,
     "cancel-delayed": cancel_delayed,
-    "dead-retry": _settle("retry", "submitted again"),
+    "dead-retry": _settle("retry", "resubmitted"),
     "dead-discard": _settle("discard", "discarded"),
-    "doubt-executed": _resolve("executed", "marked as executed"),
-    "doubt-retry": _resolve("retry", "run again"),
+    "doubt-executed": _resolve("executed", "marked as done"),
+    "doubt-retry": _resolve("retry", "queued to run again"),
     "limit-set": _limit("set", ""),
-    "limit-clear": _limit("clear", "has no limit any more"),
+    "limit-clear": _limit("clear", "is no longer limited"),
     "pause": _limit("pause", "is paused"),
-    "resume": _limit("resume", "goes on"),
-    "purge": _limit("purge", "is purged: what waited is cancelled"),
+    "resume": _limit("resume", "was resumed"),
+    "purge": _limit("purge", "was purged: its queued tasks are cancelled"),
     "schedule-pause": _schedule("pause", "is paused"),
-    "schedule-resume": _schedule("resume", "goes on"),
-    "schedule-remove": _schedule("remove", "is removed"),
+    "schedule-resume": _schedule("resume", "was resumed"),
+    "schedule-remove": _schedule("remove", "was removed"),
     "schedule-run": _schedule("run", ""),
     "rename": rename,
     "unrename": unrename,
@@ -160,14 +160,14 @@ def subject_of(asked: Asked) -> str:
 def _text(asked: Asked, name: str) -> str:
     found = asked.get(name)
     if not isinstance(found, str) or not found:
-        raise Refused(f"{name!r} is missing")
+        raise Refused(f"the request has no {name!r}")
     return found
 
 
 def _texts(asked: Asked, name: str) -> list[str]:
     found = asked.get(name, [])
     if not isinstance(found, list) or not all(isinstance(one, str) for one in found):
-        raise Refused(f"{name!r} must be a list of texts")
+        raise Refused(f"{name!r} must be a list of strings")
     return found
 
 

@@ -51,7 +51,7 @@ def _of_members(nodes: Sequence[Said[NodeView]], machines: Sequence[MachineView]
     for one in diagnose(there, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
         yield _alarm(Level.BAD if one.is_wrong else Level.ODD, f"{one.about}: {one.sentence}", "")
     if len(nodes) > len(there) == len(nodes) // 2 + 1:
-        yield _alarm(Level.BAD, "One more lost node stops the cluster.", "")
+        yield _alarm(Level.BAD, "If one more node fails, the cluster loses its quorum.", "")
 
 
 def _of_lanes(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
@@ -63,21 +63,23 @@ def _of_lanes(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
         if is_paused:
             yield _alarm(Level.NOTE, f"Lane {lane} is paused.", "limits")
         elif waiting and not running and since_ms and now_ms - since_ms > STALL_S * 1000:
-            text = f"Lane {lane} stalls: {waiting:,} tasks wait, none runs, and nothing is paused."
+            text = (
+                f"Lane {lane} is stalled: {waiting:,} tasks are queued and none is running, although it is not paused."
+            )
             yield _alarm(Level.BAD, text, "lanes")
 
 
 def _of_tasks(nodes: Sequence[Said[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
     counters = next((one.value.counters for one in nodes if one.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
-        text = f"{doubts:,} tasks are in doubt: nobody knows whether they had their effect. Decide for each."
+        text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."
         yield _alarm(Level.ODD, text, "doubts")
     if dead := counters.get("dead_open", 0):
-        yield _alarm(Level.ODD, f"{dead:,} tasks failed for good: retry or discard them.", "dead")
+        yield _alarm(Level.ODD, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
     if doubles := counters.get("double_effects", 0):
-        yield _alarm(Level.ODD, f"{doubles:,} runs may have had their effect twice.", "doubts")
+        yield _alarm(Level.ODD, f"{doubles:,} tasks may have taken effect twice.", "doubts")
     for one in () if handlers is None else handlers.waiting:
-        text = f"{one.tasks:,} tasks wait for the handler {one.handler}, which no node has: deploy or rename it."
+        text = f"{one.tasks:,} tasks are queued for the handler {one.handler}, which no node has. Deploy or rename it."
         yield _alarm(Level.ODD, text, "handlers")
 
 

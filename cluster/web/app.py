@@ -129,15 +129,15 @@ class WebApp:
     async def _live(self, request: Request, visitor: Visitor) -> Response:
         names = request.query_params.get("parts", "").split(",")
         if not self._feeds.knows(names):
-            raise _Refused(Refusal(status=404, why="there is no such part of the page"))
+            raise _Refused(Refusal(status=404, why="unknown name in the parts parameter"))
         if self._feeds.is_full:
-            raise _Refused(Refusal(status=503, why="too many pages are open at this node: ask another one"))
+            raise _Refused(Refusal(status=503, why="too many browsers are connected to this node: use another node"))
         return StreamingResponse(self._feeds.stream(names, visitor), media_type="text/event-stream")
 
     async def _list(self, request: Request, visitor: Visitor) -> Response:
         look = LISTS.get(request.path_params["name"])
         if look is None:
-            raise _Refused(Refusal(status=404, why="there is no such list"))
+            raise _Refused(Refusal(status=404, why="unknown list"))
         return JSONResponse(await look(await self._calls.client(visitor), request.query_params))
 
     async def _act(self, request: Request) -> Response:
@@ -146,7 +146,7 @@ class WebApp:
         asked = await _body(request)
         act = ACTS.get(str(asked.get("act")))
         if act is None:
-            raise _Refused(Refusal(status=404, why="there is no such act"))
+            raise _Refused(Refusal(status=404, why="unknown action"))
         _log.info("page_act act=%s who=%s on=%s", asked["act"], visitor.name, subject_of(asked))
         told = act(await self._calls.client(visitor), asked, visitor.name)
         return StreamingResponse(self._steps(told), media_type="application/x-ndjson")
@@ -177,18 +177,18 @@ async def _index(_request: Request) -> Response:
 async def _body(request: Request) -> dict[str, Any]:
     """A stranger's page can send no JSON without being asked first whether it may."""
     if request.headers.get("content-type", "").partition(";")[0] != "application/json":
-        raise _Refused(Refusal(status=415, why="send application/json"))
+        raise _Refused(Refusal(status=415, why="the Content-Type must be application/json"))
     data = b""
     async for part in request.stream():
         data += part
         if len(data) > BODY_BYTES_MAX:
-            raise _Refused(Refusal(status=413, why=f"more than {BODY_BYTES_MAX:,} bytes: choose fewer tasks at once"))
+            raise _Refused(Refusal(status=413, why=f"the request exceeds {BODY_BYTES_MAX:,} bytes: select fewer tasks"))
     try:
         found = json.loads(data)
     except ValueError:
         found = None
     if not isinstance(found, dict):
-        raise _Refused(Refusal(status=400, why="the body is no JSON object"))
+        raise _Refused(Refusal(status=400, why="the request body must be a JSON object"))
     return found
 
 

@@ -127,7 +127,7 @@ class Feeds:
                 told = {"error": str(error)}
             except Exception as error:  # our own fault: it is traced in the log, and the page goes on
                 _log.exception("page_part_failed")
-                told = {"error": f"this part of the page failed: {type(error).__name__}"}
+                told = {"error": f"could not load this part of the page: {type(error).__name__}"}
             feed.tell(json.dumps({"at_ms": int(time.time() * 1000), **told}))
             feed.is_wanted.clear()
             with suppress(TimeoutError):

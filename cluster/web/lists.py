@@ -161,7 +161,7 @@ LISTS: Mapping[str, Callable[[AsyncClient, Asked], Awaitable[Json]]] = {
 def key_of(text: str) -> int:
     """Raises `Refused`."""
     if not (text.isascii() and text.isdecimal() and 0 < int(text[:20]) < 2**63):
-        raise Refused(f"{text[:30]!r} is no key of a task: keys are positive numbers")
+        raise Refused(f"{text[:30]!r} is not a task key: keys are positive integers")
     return int(text)
 
 
@@ -197,7 +197,7 @@ def as_text(value: Any) -> str:
 def _short(text: str) -> str:
     if len(text) <= TEXT_CHARACTERS_MAX:
         return text
-    return f"{text[:TEXT_CHARACTERS_MAX]} .. ({len(text) - TEXT_CHARACTERS_MAX:,} characters more)"
+    return f"{text[:TEXT_CHARACTERS_MAX]}... ({len(text) - TEXT_CHARACTERS_MAX:,} more characters)"
 
 
 def _run(one: RunView) -> Json:

@@ -30,14 +30,14 @@ from quorate.executor.histogram import EDGES_S
 OLD_S = 30.0  # a backlog that was seen so long ago is not told: an autoscaler would believe it
 
 BY_HANDLER = {
-    "submitted": "Tasks that this node took.",
-    "started": "Runs that began on this node; a task that is retried has several.",
+    "submitted": "Tasks accepted by this node.",
+    "started": "Runs started on this node, including retries.",
     "done": "Runs that succeeded.",
-    "failed": "Runs that failed: an error, a time-out, or the death of their process.",
-    "retried": "Failed runs after which the task is to run again.",
-    "dead": "Tasks that failed for good.",
+    "failed": "Runs that raised an error, timed out or crashed their worker.",
+    "retried": "Failed runs that will be retried.",
+    "dead": "Tasks that failed permanently.",
 }
-CLUSTER = "Of the whole cluster, the same on each node."
+CLUSTER = "Cluster-wide: every node reports the same value."
 
 
 class NodeMetrics:
@@ -75,30 +75,36 @@ def _gauge(name: str, text: str, value: float, unit: str = "") -> Metric:
 
 def _of_node(node: NodeView) -> Iterator[Metric]:
     counters = node.counters
-    yield InfoMetricFamily("quorate_node", "What runs here.", value={"name": node.name, "version": node.version})
-    yield _gauge("quorate_node_ready", "1: this node takes and runs tasks.", node.ready)
-    yield _gauge("quorate_ledger_is_leader", "1: this node leads.", node.is_leader)
-    yield _gauge("quorate_ledger_has_leader", "1: this node knows a leader.", node.leader is not None)
-    yield _gauge("quorate_ledger_term", "Rises with each election.", node.term)
-    yield _gauge(
-        "quorate_ledger_entries", "Entries of the log that no snapshot has replaced.", counters["ledger_entries"]
+    yield InfoMetricFamily(
+        "quorate_node", "Name and version of this node.", value={"name": node.name, "version": node.version}
     )
-    yield _gauge("quorate_ledger_executed_tasks", f"Tasks that have ended. {CLUSTER}", node.executed)
-    flush = SummaryMetricFamily("quorate_ledger_flush_seconds", "Flushes of the ledger's disk.")
+    yield _gauge("quorate_node_ready", "1 if this node accepts and runs tasks.", node.ready)
+    yield _gauge("quorate_ledger_is_leader", "1 if this node is the Raft leader.", node.is_leader)
+    yield _gauge("quorate_ledger_has_leader", "1 if this node knows the current Raft leader.", node.leader is not None)
+    yield _gauge("quorate_ledger_term", "Raft term, which increases with each election.", node.term)
+    yield _gauge(
+        "quorate_ledger_entries", "Raft log entries not yet compacted into a snapshot.", counters["ledger_entries"]
+    )
+    yield _gauge("quorate_ledger_executed_tasks", f"Finished tasks. {CLUSTER}", node.executed)
+    flush = SummaryMetricFamily("quorate_ledger_flush_seconds", "Time spent flushing the ledger to disk.")
     flush.add_metric([], counters["ledger_flushes"], counters["ledger_flush_us"] / 1_000_000)
     yield flush
-    yield _gauge("quorate_members", "Nodes of the group.", len(node.peers) + 1)
-    yield _gauge("quorate_members_connected", "Those that this node reaches, itself included.", _connected(node))
-    yield _gauge("quorate_tasks_in_doubt", f"Tasks that wait for an operator's word. {CLUSTER}", counters["in_doubt"])
-    yield _gauge("quorate_dead_open_tasks", f"Dead tasks that nobody has dealt with. {CLUSTER}", counters["dead_open"])
+    yield _gauge("quorate_members", "Members of the Raft group.", len(node.peers) + 1)
+    yield _gauge("quorate_members_connected", "Members connected to this node, including itself.", _connected(node))
+    yield _gauge(
+        "quorate_tasks_in_doubt", f"Tasks in doubt, which an operator must resolve. {CLUSTER}", counters["in_doubt"]
+    )
+    yield _gauge(
+        "quorate_dead_open_tasks", f"Dead tasks not yet retried or discarded. {CLUSTER}", counters["dead_open"]
+    )
     yield CounterMetricFamily(
         "quorate_double_effects",
-        f"Runs that may have had their effect twice. {CLUSTER}",
+        f"Runs that may have duplicated an effect. {CLUSTER}",
         value=counters["double_effects"],
     )
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()
-        yield _gauge("quorate_certificate_expiry_timestamp_seconds", "When this node's certificate runs out.", end)
+        yield _gauge("quorate_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate.", end)
 
 
 def _connected(node: NodeView) -> int:
@@ -114,30 +120,32 @@ def _of_lanes(view: LanesView, now_ms: int) -> Iterator[Metric]:
 
     lanes, backlog = {one.lane: one for one in view.lanes}, {one.lane: one for one in view.backlog}
     yield by_lane(
-        "quorate_lane_waiting_tasks", "Stored where this node reads, and not begun.", lambda lane: lanes[lane].waiting
+        "quorate_lane_waiting_tasks", "Queued tasks in this node's partitions.", lambda lane: lanes[lane].waiting
     )
-    yield by_lane("quorate_lane_running_tasks", "Running on this node.", lambda lane: lanes[lane].running)
-    yield by_lane("quorate_lane_slots", "Tasks that may run at once on this node.", lambda lane: lanes[lane].slots)
+    yield by_lane("quorate_lane_running_tasks", "Tasks running on this node.", lambda lane: lanes[lane].running)
+    yield by_lane("quorate_lane_slots", "Tasks that may run concurrently on this node.", lambda lane: lanes[lane].slots)
     yield by_lane(
         "quorate_lane_oldest_waiting_seconds",
-        "For how long the oldest task that this node has read has waited; 0: none waits.",
+        "Age of the oldest queued task that this node has read; 0 if there is none.",
         lambda lane: _age_s(lanes[lane].waits_since_ms, now_ms),
     )
-    yield by_lane("quorate_lane_paused", f"1: an operator has paused it. {CLUSTER}", lambda lane: backlog[lane].paused)
+    yield by_lane("quorate_lane_paused", f"1 if the lane is paused. {CLUSTER}", lambda lane: backlog[lane].paused)
     if now_ms - view.backlog_ms < OLD_S * 1000:
         yield by_lane(
             "quorate_kafka_lag_tasks",
-            f"Stored and not executed, those that run included. {CLUSTER}",
+            f"Unfinished tasks in Kafka, including running ones. {CLUSTER}",
             lambda lane: backlog[lane].tasks,
             tuple(backlog),
         )
         yield _gauge(
             "quorate_work_left_seconds",
-            f"For a single worker; 0 only when nothing waits or runs. For autoscalers. {CLUSTER}",
+            f"Estimated time for one worker to finish the backlog, for autoscalers; 0 only when idle. {CLUSTER}",
             sum(one.work_s for one in view.backlog),
         )
     workers = GaugeMetricFamily("quorate_workers", "Worker processes of this node.", labels=["form"])
-    memory = GaugeMetricFamily("quorate_workers_memory_bytes", "Resident memory of these.", labels=["form"])
+    memory = GaugeMetricFamily(
+        "quorate_workers_memory_bytes", "Resident memory of the worker processes.", labels=["form"]
+    )
     for form in sorted({one.form for one in view.runners}):
         runners = [one for one in view.runners if one.form == form]
         workers.add_metric([form], len(runners))
@@ -156,10 +164,10 @@ def _of_runs(view: RunsView) -> Iterator[Metric]:
         for one in view.handlers:
             family.add_metric([one.handler], getattr(one, what))
         yield family
-    runs = HistogramMetricFamily("quorate_run_duration_seconds", "How long runs took.", labels=["handler"])
+    runs = HistogramMetricFamily("quorate_run_duration_seconds", "Duration of runs.", labels=["handler"])
     waits = HistogramMetricFamily(
         "quorate_start_latency_seconds",
-        "How long tasks waited from when they were stored, or were due, until they were sent to a worker.",
+        "Time from when a task was stored, or became due, until it was sent to a worker.",
         labels=["handler"],
     )
     for one in view.handlers:

@@ -111,7 +111,7 @@ class NodeCalls:
         async def ask(member: PeerView) -> Said[Any]:
             shown = member.name or member.peer
             if not member.api:
-                return Said(name=shown, peer=member.peer, value=None, why="not heard of since this node started")
+                return Said(name=shown, peer=member.peer, value=None, why="no contact since this node started")
             try:
                 answer = await channels.call(member.api, name, request, ANSWER_S)
             except QuorateError as error:

@@ -48,7 +48,7 @@ class PageAccess:
         if self._callers:
             return self.known(_shown(headers))
         if self._is_local and _host_name(headers.get("host", "")) not in LOCAL_NAMES:
-            return Refusal(status=403, why="this page is for this machine only: call it by localhost or 127.0.0.1")
+            return Refusal(status=403, why="the web UI is local to this machine: open it as localhost or 127.0.0.1")
         return Visitor(name=f"web page, {address}", may_act=self._is_local)
 
     def actor(self, headers: Mapping[str, str], address: str) -> Visitor | Refusal:
@@ -57,21 +57,21 @@ class PageAccess:
             return visitor
         if not visitor.may_act:
             why = (
-                f"{visitor.name} may only read here: actions need a token with the role operate"
+                f"{visitor.name} has read-only access: changes require a token with the operate role"
                 if self._callers
-                else "beyond its own machine this page may only read: start the nodes with --api-tokens to let it act"
+                else "the web UI is read-only when other machines can reach it: start the nodes with --api-tokens to allow changes"
             )
             return Refusal(status=403, why=why)
         origin = headers.get("origin")
         if origin is not None and urlsplit(origin).netloc != headers.get("host", ""):
-            why = f"this did not come from the page itself, but from {origin}; a proxy before it must pass on Host"
+            why = f"cross-origin request from {origin} refused; a reverse proxy must forward the Host header"
             return Refusal(status=403, why=why)
         return visitor
 
     def known(self, token: str) -> Visitor | Refusal:
         caller = caller_of(token, self._callers)
         if caller is None:
-            why = "this node does not know the token" if token else "this node wants a token"
+            why = "invalid token" if token else "authentication required: provide a token"
             return Refusal(status=401, why=why)
         return Visitor(name=caller.name, may_act=caller.role >= Role.OPERATE, token=token)
 

@@ -150,7 +150,7 @@ class _PlainProbes:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and scope["scheme"] == "http" and scope["path"] not in PROBES:
-            refusal = PlainTextResponse(f"use https: plain HTTP is answered for {' and '.join(PROBES)} only\n", 403)
+            refusal = PlainTextResponse(f"use https: plain HTTP is served only for {' and '.join(PROBES)}\n", 403)
             await refusal(scope, receive, send)
             return
         await self._app(scope, receive, send)

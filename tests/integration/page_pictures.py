@@ -34,7 +34,7 @@ def _take(shop: Shop, path: Path) -> None:
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1180, "height": 640}, device_scale_factor=1.5)
         page.goto(shop.pages["node1"])
-        page.get_by_text("Round trips").wait_for()
+        page.get_by_text("Round-trip times").wait_for()
         page.wait_for_timeout(3000)
         page.screenshot(path=path)
 

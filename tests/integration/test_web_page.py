@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,16 +24,16 @@ ALL_RULES = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "best-pract
 CONTRAST = {"runOnly": ["color-contrast"]}
 # What each page shows when it is there.
 SIGHTS = {
-    "": "Round trips",
+    "": "Round-trip times",
     "lanes": "Workers",
     "handlers": "import_orders",
-    "handlers?name=resize": "How long its runs took",
-    "tasks": "What ran lately",
+    "handlers?name=resize": "Run time distribution",
+    "tasks": "Recent runs",
     "delayed": "Delayed tasks",
-    "dead": "Dead tasks",
+    "dead": "Dead-letter queue",
     "doubts": "Possible double effects",
     "schedules": "nightly",
-    "limits": "In force",
+    "limits": "Active limits",
 }
 
 
@@ -89,27 +90,45 @@ def test_each_page_can_be_read_by_everybody(
             page.screenshot(path=Path(PICTURES) / f"{name.partition('?')[0] or 'cluster'}-{scheme}.png", full_page=True)
 
 
+def test_a_chart_has_axes_and_shows_its_values_to_the_pointer_and_the_keyboard(page: Page, shop: Shop) -> None:
+    show(page, shop, "")
+    figure = page.get_by_role("figure").filter(has_text="Run time")
+    plot = figure.get_by_role("img")
+    expect(plot).to_be_visible(timeout=60_000)  # the first point needs a whole period of the history
+    expect(figure.locator(".value-tick").first).to_have_text("0 s")
+    expect(figure.locator(".time-tick").first).to_have_text(re.compile(r"\d:\d\d"))
+    values = figure.get_by_role("tooltip")
+    plot.hover()
+    expect(values).to_have_text(re.compile(r"p50 .+p95 ", re.DOTALL))
+    page.get_by_role("heading", name="Quorate").hover()
+    expect(values).to_have_count(0)
+    plot.press("ArrowLeft")
+    expect(values).to_be_visible()
+    ticks = "import('/page/chart.js').then((chart) => [0, 3, 150, 408].map(chart.valueTicks))"
+    assert page.evaluate(ticks) == [[0, 1], [0, 1, 2, 3], [0, 50, 100, 150], [0, 200, 400, 600]]
+
+
 def test_what_users_wrote_stays_text(page: Page, shop: Shop) -> None:
     show(page, shop, "dead")
     row = page.get_by_role("row").filter(has_text="a.csv")
     row.get_by_text("is no order").first.click()
     expect(row.locator("pre", has_text="<img src=x onerror=").first).to_be_visible()
     assert page.locator("main img").count() == 0
-    assert page.title() == "Dead · Quorate"
+    assert page.title() == "Dead letters · Quorate"
 
 
 def test_dead_tasks_are_retried_and_discarded_chosen_or_by_a_search(page: Page, shop: Shop) -> None:
     show(page, shop, "dead")
-    page.get_by_label(f"Choose {shop.dead[1]}", exact=True).check()
-    page.get_by_role("button", name="Retry chosen").click()
+    page.get_by_label(f"Select {shop.dead[1]}", exact=True).check()
+    page.get_by_role("button", name="Retry selected").click()
     confirm(page, "Retry")
-    expect(page.get_by_role("status")).to_contain_text("1 submitted again")
-    page.get_by_label("Text of the error").fill("c.csv")
+    expect(page.get_by_role("status")).to_contain_text("1 resubmitted")
+    page.get_by_label("Error contains").fill("c.csv")
     page.get_by_role("button", name="Search").click()
     expect(page.get_by_role("row")).to_have_count(2)
-    page.get_by_role("button", name="Discard all found").click()
+    page.get_by_role("button", name="Discard all matching").click()
     confirm(page, "Discard")
-    expect(page.get_by_text("No dead task fits.")).to_be_visible()
+    expect(page.get_by_text("No dead tasks match the filter.")).to_be_visible()
     assert "page_act act=dead-discard who=web page, 127.0.0.1" in shop.logs["node1"].read_text()
 
 
@@ -119,28 +138,28 @@ def test_delayed_tasks_are_seen_and_cancelled(page: Page, shop: Shop) -> None:
     until(lambda: retried.status().state is TaskState.RETRYING, "it failed once")
     show(page, shop, "delayed")
     expect(page.get_by_role("row").filter(has_text=str(retried.key))).to_contain_text("ConnectionError: it is closed")
-    page.get_by_label(f"Choose {later[0].key}", exact=True).check()
-    page.get_by_role("button", name="Cancel chosen").click()
-    confirm(page, "Cancel them")
-    expect(page.get_by_label(f"Choose {later[0].key}", exact=True)).to_have_count(0)
+    page.get_by_label(f"Select {later[0].key}", exact=True).check()
+    page.get_by_role("button", name="Cancel selected").click()
+    confirm(page, "Cancel tasks")
+    expect(page.get_by_label(f"Select {later[0].key}", exact=True)).to_have_count(0)
     assert later[0].status().state is TaskState.CANCELLED
     page.get_by_label("Handler").fill("fetch")
     page.get_by_role("button", name="Search").click()
     page.get_by_role("button", name="Cancel all of fetch").click()
-    confirm(page, "Cancel them")
+    confirm(page, "Cancel tasks")
     until(lambda: retried.status().state is TaskState.CANCELLED, "all of its handler are cancelled")
     assert later[1].status().state is TaskState.DELAYED
 
 
 def test_doubts_are_decided_for_one_and_for_all_of_a_handler(page: Page, shop: Shop) -> None:
     show(page, shop, "doubts")
-    page.get_by_label(f"Choose {shop.doubted[0]}", exact=True).check()
-    page.get_by_role("button", name="Chosen ones happened").click()
-    confirm(page, "It happened")
+    page.get_by_label(f"Select {shop.doubted[0]}", exact=True).check()
+    page.get_by_role("button", name="Mark selected as done").click()
+    confirm(page, "Mark as done")
     until(lambda: shop.client.status(shop.doubted[0]).state is TaskState.DONE, "it counts as done")
-    page.get_by_role("button", name="Run all of pay").click()
-    confirm(page, "Run them")
-    expect(page.get_by_text("No task is in doubt.")).to_be_visible()
+    page.get_by_role("button", name="Run all pay tasks again").click()
+    confirm(page, "Run again")
+    expect(page.get_by_text("No tasks are in doubt.")).to_be_visible()
     shop.client.wait(shop.doubted, 30)
     assert shop.client.result(shop.doubted[2]) == "paid 19"
 
@@ -149,14 +168,14 @@ def test_a_schedule_runs_now_pauses_and_goes(page: Page, shop: Shop) -> None:
     show(page, shop, "schedules")
     page.get_by_role("button", name="Run now").click()
     confirm(page, "Run now")
-    expect(page.get_by_role("status")).to_contain_text("nightly runs now, as task")
+    expect(page.get_by_role("status")).to_contain_text("nightly was submitted as task")
     page.get_by_role("button", name="Pause").click()
     expect(page.get_by_text("paused by web page, 127.0.0.1")).to_be_visible()
     page.get_by_role("button", name="Resume").click()
     expect(page.get_by_text("paused by")).to_have_count(0)
     page.get_by_role("button", name="Remove").click()
     confirm(page, "Remove")
-    expect(page.get_by_text("There are none.")).to_be_visible()
+    expect(page.get_by_text("There are no schedules.")).to_be_visible()
 
 
 def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
@@ -164,16 +183,16 @@ def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
     done = shop.client.submit("resize", "cat.jpg", width=300)
     assert done.result() == "300/cat.jpg"
     show(page, shop, "tasks")
-    page.get_by_label("Key of a task").fill(str(done.key))
+    page.get_by_label("Task key").fill(str(done.key))
     page.keyboard.press("Enter")
     expect(page.get_by_text('"300/cat.jpg"')).to_be_visible()
     expect(page.get_by_role("listitem").filter(has_text="succeeded")).to_be_visible()
     expect(page.get_by_text("cat.jpg is 300 wide")).to_be_visible()
     until(lambda: running.status().state is TaskState.RUNNING, "it runs")
-    page.get_by_label("Key of a task").fill(str(running.key))
+    page.get_by_label("Task key").fill(str(running.key))
     page.keyboard.press("Enter")
     page.get_by_role("button", name="Cancel").click()
-    confirm(page, "Cancel it")
+    confirm(page, "Cancel task")
     until(lambda: running.status().state is TaskState.CANCELLED, "it is cancelled")
 
 
@@ -181,30 +200,30 @@ def test_runs_are_found_by_handler_state_and_error(page: Page, shop: Shop) -> No
     show(page, shop, "tasks")
     page.get_by_label("Handler").fill("import_orders")
     page.get_by_label("State").select_option("dead")
-    page.get_by_label("Text of the error").fill("A.CSV")
+    page.get_by_label("Error contains").fill("A.CSV")
     page.keyboard.press("Enter")
     expect(page.get_by_role("row")).to_have_count(2)
     page.get_by_role("link", name=str(shop.dead[0]), exact=True).click()
     life = page.get_by_role("list").filter(has_text="Accepted")
     expect(life.get_by_role("listitem")).to_have_count(3)
-    expect(life).to_contain_text("Attempt 1 failed, runs again")
-    expect(life).to_contain_text("Attempt 2 failed for good")
+    expect(life).to_contain_text("Attempt 1 failed, will retry")
+    expect(life).to_contain_text("Attempt 2 failed permanently")
 
 
 def test_handlers_and_lanes_are_limited_and_paused(page: Page, shop: Shop) -> None:
     show(page, shop, "handlers?name=resize")
-    page.get_by_label("At once on each node").fill("3")
+    page.get_by_label("Concurrency limit per node").fill("3")
     page.get_by_role("button", name="Set").click()
-    expect(page.get_by_text("runs, at most 3 at once on a node")).to_be_visible()
+    expect(page.get_by_text("Active, limited to 3 per node")).to_be_visible()
     page.get_by_role("button", name="Pause").click()
     confirm(page, "Pause")
     waiting = shop.client.submit("resize", "late.jpg")
-    page.get_by_role("button", name="Cancel what waits").click()
-    confirm(page, "Cancel them")
+    page.get_by_role("button", name="Purge queued tasks").click()
+    confirm(page, "Purge")
     page.get_by_role("button", name="Resume").click()
     until(lambda: waiting.status().state is TaskState.CANCELLED, "it was purged")
     show(page, shop, "lanes")
-    row = page.get_by_role("row").filter(has_text="waits for others, for long")
+    row = page.get_by_role("row").filter(has_text="long, I/O-bound")
     row.get_by_role("button", name="Pause").click()
     confirm(page, "Pause")
     expect(page.get_by_text("Lane io-long is paused.")).to_be_visible()
@@ -221,14 +240,14 @@ def test_a_guarded_page_asks_for_a_token_once(browser: Browser) -> None:
         page.goto(address)
         page.get_by_label("Token").fill("w" * 16)
         page.keyboard.press("Enter")
-        expect(page.get_by_role("alert")).to_contain_text("does not know the token")
+        expect(page.get_by_role("alert")).to_contain_text("invalid token")
         page.get_by_label("Token").fill("r" * 16)
         page.keyboard.press("Enter")
         expect(page.get_by_text("wall")).to_be_visible()
         page.reload()
         expect(page.get_by_text("read only")).to_be_visible()
         assert page.evaluate("document.cookie") == ""
-        page.get_by_role("button", name="leave").click()
+        page.get_by_role("button", name="Sign out").click()
         expect(page.get_by_label("Token")).to_be_visible()
         page.close()
 
@@ -250,20 +269,20 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     assert owner is not None
     # A dead task runs again, and a doubt is decided
     show(page, shop, "dead")
-    page.get_by_label(f"Choose {dead[0]}", exact=True).check()
-    page.get_by_role("button", name="Retry chosen").click()
+    page.get_by_label(f"Select {dead[0]}", exact=True).check()
+    page.get_by_role("button", name="Retry selected").click()
     confirm(page, "Retry")
     show(page, shop, "doubts")
-    page.get_by_label(f"Choose {doubted}", exact=True).check()
-    page.get_by_role("button", name="Chosen ones happened").click()
-    confirm(page, "It happened")
+    page.get_by_label(f"Select {doubted}", exact=True).check()
+    page.get_by_role("button", name="Mark selected as done").click()
+    confirm(page, "Mark as done")
     until(lambda: shop.client.status(doubted).state is TaskState.DONE, "it counts as done")
     # The node that has the long task dies, and another one begins it again
     witness = next(name for name in shop.pages if name != owner)
     show(page, shop, "", witness)
     shop.cluster.kill(owner)
     expect(page.get_by_text(f"{owner}: it does not answer")).to_be_visible()
-    expect(page.get_by_text("One more lost node stops the cluster.")).to_be_visible()
+    expect(page.get_by_text("If one more node fails, the cluster loses its quorum.")).to_be_visible()
     until(lambda: shop.client.status(held.key).node not in (None, owner), "its work has moved", 40)
 
     def quorate(*words: str) -> str:
@@ -288,6 +307,6 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
 def test_the_node_of_the_page_dies_while_it_is_open(page: Page, shop: Shop) -> None:
     show(page, shop, "")
     shop.cluster.kill("node1")
-    expect(page.get_by_text("This node does not answer since")).to_be_visible()
+    expect(page.get_by_text("Connection to this node lost at")).to_be_visible()
     shop.cluster.start_node("node1")
-    expect(page.get_by_text("This node does not answer since")).to_have_count(0, timeout=30_000)
+    expect(page.get_by_text("Connection to this node lost at")).to_have_count(0, timeout=30_000)

@@ -119,28 +119,28 @@ const link = (name, page) => html`<a href="#${name}" aria-current=${state.name =
 
 function alarms() {
   const told = state.live.summary?.alarms;
-  const lost = state.lostAt ? html`<li class="is-bad">This node does not answer since ${moment(state.lostAt)}. What you see is of then; it is asked again.</li>` : nothing;
+  const lost = state.lostAt ? html`<li class="is-bad">Connection to this node lost at ${moment(state.lostAt)}. The data shown is out of date. Reconnecting.</li>` : nothing;
   const errors = [...new Set(Object.values(state.errors).filter(Boolean))];
-  return html`<ul class="alarms" aria-label="What needs you">${lost}${errors.map((text) => html`<li class="is-bad">${text}</li>`)}${(told ?? []).map(
-    (one) => html`<li class="is-${one.level}">${marked(one.text)} ${one.page && one.page !== state.name ? html`<a href="#${one.page}">Look</a>` : nothing}</li>`,
+  return html`<ul class="alarms" aria-label="Alerts">${lost}${errors.map((text) => html`<li class="is-bad">${text}</li>`)}${(told ?? []).map(
+    (one) => html`<li class="is-${one.level}">${marked(one.text)} ${one.page && one.page !== state.name ? html`<a href="#${one.page}">Details</a>` : nothing}</li>`,
   )}</ul>`;
 }
 
 function frame() {
   if (!state.visitor) {
     return html`<main><h1>Quorate</h1>${state.refused ? html`<p role="alert">${state.refused}</p>` : nothing}
-      <form @submit=${show}><label>Token<input class="wide" name="token" type="password" autocomplete="current-password" required></label><button class="strong">Enter</button></form>
-      <p class="dim">One of those in the file of --api-tokens. With the role read you may look, with operate also act.</p></main>`;
+      <form @submit=${show}><label>Token<input class="wide" name="token" type="password" autocomplete="current-password" required></label><button class="strong">Sign in</button></form>
+      <p class="dim">Enter a token from the node's --api-tokens file. Any role can view; changes require the operate role.</p></main>`;
   }
   const page = pages[state.name];
   const context = { ...state, mayAct: state.visitor.may_act, reload: load, redraw };
   return html`
     <header><div class="bar">
-      <a class="skip" href="#main" @click=${toContent}>To the content</a>
+      <a class="skip" href="#main" @click=${toContent}>Skip to content</a>
       <h1>Quorate</h1>
       <nav aria-label="Pages">${Object.entries(pages).map(([name, one]) => link(name, one))}</nav>
       <span class="who">${state.live.summary?.node ?? ""}
-        ${state.visitor.has_token ? html`· ${state.visitor.name} <button class="link" @click=${goAway}>leave</button>` : nothing}
+        ${state.visitor.has_token ? html`· ${state.visitor.name} <button class="link" @click=${goAway}>Sign out</button>` : nothing}
         ${state.visitor.may_act ? nothing : "· read only"}</span>
     </div></header>
     <main id="main" tabindex="-1">${alarms()}${state.trouble ? html`<p class="bad" role="alert">${state.trouble}</p>` : nothing}${page.view(context)}</main>

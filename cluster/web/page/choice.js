@@ -24,8 +24,8 @@ export class Choice {
     }}>`;
     return {
       name: "",
-      title: box("Choose all shown", names, names.length > 0 && this.of(names).length === names.length),
-      cell: (one) => box(`Choose ${nameOf(one)}`, [nameOf(one)], this.names.has(nameOf(one))),
+      title: box("Select all rows", names, names.length > 0 && this.of(names).length === names.length),
+      cell: (one) => box(`Select ${nameOf(one)}`, [nameOf(one)], this.names.has(nameOf(one))),
     };
   }
 }

@@ -1,4 +1,4 @@
-// What several pages are made of: tables that also read well on a phone, lines over time, a question before an act.
+// Components that several pages share: responsive tables, histograms and confirmation dialogs.
 
 import { html, svg, nothing } from "./lit/lit-html.js";
 import { repeat } from "./lit/directives/repeat.js";
@@ -13,7 +13,7 @@ export function table({ caption, note, columns, rows, key, none, isNarrow }) {
   if (!rows.length) return html`${caption ? html`<h2>${caption}</h2>` : nothing}<p class="none">${none}</p>`;
   return html`<table class="rows ${isNarrow ? "narrow" : ""}">
     ${caption ? html`<caption>${caption}${note ? html`<small>${note}</small>` : nothing}</caption>` : nothing}
-    <thead><tr>${shown.map((one) => html`<th scope="col" class=${one.kind || ""}>${one.title ?? (one.name || html`<span class="skip">acts</span>`)}</th>`)}</tr></thead>
+    <thead><tr>${shown.map((one) => html`<th scope="col" class=${one.kind || ""}>${one.title ?? (one.name || html`<span class="skip">Actions</span>`)}</th>`)}</tr></thead>
     <tbody>${repeat(rows, key, (row) => html`<tr>${shown.map(
       (one) => html`<td class=${one.kind || ""} data-name=${one.name || nothing}>${one.cell(row)}</td>`,
     )}</tr>`)}</tbody>
@@ -23,54 +23,13 @@ export function table({ caption, note, columns, rows, key, none, isNarrow }) {
 export const figures = (pairs) =>
   html`<dl class="figures">${pairs.map(([name, value, unit]) => html`<div><dt>${name}</dt><dd>${value}${unit ? html` <small>${unit}</small>` : nothing}</dd></div>`)}</dl>`;
 
-const WIDE = 600, HIGH = 100;
-// A line for each stretch of values; a value that stands alone is a dash.
-const drawn = (values, x, y) => values.map((value, index) => {
-  if (value == null) return "";
-  const at = `${x(index).toFixed(1)} ${y(value).toFixed(1)}`;
-  if (values[index - 1] != null) return `L${at}`;
-  return values[index + 1] == null ? `M${at}h3` : `M${at}`;
-}).join("");
-
-let pointed = null; // {chart, at}: where the pointer is
-
-// `lines`: {name, values, look}, where `look` is a class of the style sheet; `shown(value)` writes a value. Some may be missing.
-export function chart({ name, times, lines, shown, redraw }) {
-  const top = Math.max(...lines.flatMap((line) => line.values.map((value) => value ?? 0)), 0) || 1;
-  const last = times.length - 1;
-  const at = pointed?.chart === name && pointed.at <= last ? pointed.at : last;
-  const x = (index) => (last > 0 ? (index / last) * WIDE : WIDE);
-  const y = (value) => HIGH - 2 - (value / top) * (HIGH - 16);
-  const move = (event) => {
-    const box = event.currentTarget.getBoundingClientRect();
-    pointed = { chart: name, at: Math.max(0, Math.min(last, Math.round(((event.clientX - box.left) / box.width) * last))) };
-    redraw();
-  };
-  const away = () => {
-    pointed = null;
-    redraw();
-  };
-  if (last < 0) return html`<figure><figcaption><b>${name}</b></figcaption><p class="none">The first numbers come within 20 seconds.</p></figure>`;
-  return html`<figure>
-    <figcaption><b>${name}</b> ${lines.map((line) => html`<span>
-      <svg class="key" viewBox="0 0 18 6" aria-hidden="true"><path class=${line.look} d="M0 3h18"/></svg>
-      ${line.name} ${shown(line.values[at])}</span>`)}${at === last ? nothing : html`<span class="dim">${moment(times[at])}</span>`}</figcaption>
-    <svg viewBox="0 0 ${WIDE} ${HIGH}" preserveAspectRatio="none" role="img" aria-label="${name}, the last hour; at most ${shown(top)}" @pointermove=${move} @pointerleave=${away}>
-      <line class="grid" x1="0" x2=${WIDE} y1=${HIGH - 1} y2=${HIGH - 1}/><line class="grid" x1="0" x2=${WIDE} y1="14" y2="14"/>
-      ${lines.map((line) => svg`<path class=${line.look} d=${drawn(line.values, x, y)}/>`)}
-      ${pointed?.chart === name ? svg`<line class="cursor" x1=${x(at)} x2=${x(at)} y1="0" y2=${HIGH}/>` : nothing}
-    </svg>
-    <div class="axis"><span>${moment(times[0])}</span><span>at most ${shown(top)}</span><span>${moment(times[last])}</span></div>
-  </figure>`;
-}
-
 export const EDGES = ["1 ms", "2.5 ms", "5 ms", "10 ms", "25 ms", "50 ms", "100 ms", "250 ms", "500 ms", "1 s", "2.5 s", "5 s", "10 s", "30 s", "1 min", "5 min", "30 min", "longer"];
 
 export function bars(counts) {
   const top = Math.max(...counts);
   if (!top) return nothing;
   const most = counts.indexOf(top);
-  return html`<svg class="bars" viewBox="0 0 ${counts.length * 5} 20" role="img" aria-label="mostly up to ${EDGES[most]}">
+  return html`<svg class="bars" viewBox="0 0 ${counts.length * 5} 20" role="img" aria-label="Most runs took up to ${EDGES[most]}">
     <title>${counts.map((value, index) => (value ? `up to ${EDGES[index]}: ${count(value)}` : "")).filter(Boolean).join("\n")}</title>
     ${counts.map((value, index) => svg`<rect x=${index * 5} width="4" y=${value ? 19 - Math.max(1, (value / top) * 18) : 19} height=${value ? Math.max(1, (value / top) * 18) : 1}/>`)}
   </svg>`;
@@ -84,7 +43,7 @@ export const attempts = (runs) => runs.length
 export const marked = (text) => text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 
 // Of a search that ended before it had seen all.
-export const looked = ({ looked, total }) => (looked < total ? `; ${count(looked)} of ${count(total)} records were looked through` : "");
+export const looked = ({ looked, total }) => (looked < total ? `; ${count(looked)} of ${count(total)} records searched` : "");
 
 export const options = (words, chosen) =>
   Object.entries(words).map(([value, word]) => html`<option value=${value} ?selected=${value === (chosen ?? "")}>${word}</option>`);
@@ -98,7 +57,7 @@ export function ask(question, word, asked) {
   text.textContent = question;
   const tools = document.createElement("div");
   tools.className = "tools";
-  const no = Object.assign(document.createElement("button"), { textContent: "No" });
+  const no = Object.assign(document.createElement("button"), { textContent: "Back" });
   const yes = Object.assign(document.createElement("button"), { textContent: word, className: "strong" });
   tools.append(no, yes);
   dialog.append(text, tools);
@@ -132,7 +91,7 @@ export async function now(asked) {
     tell(await server.act(asked, tell));
     return true;
   } catch (error) {
-    tell(`Not done: ${error.message}`);
+    tell(`Failed: ${error.message}`);
     return false;
   }
 }

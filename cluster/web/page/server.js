@@ -12,7 +12,7 @@ async function ask(path, options = {}) {
   try {
     answer = await fetch(path, options);
   } catch {
-    throw new Unwelcome(0, "This node does not answer.");
+    throw new Unwelcome(0, "This node is not responding.");
   }
   if (!answer.ok) throw new Unwelcome(answer.status, (await answer.text()).trim());
   return answer;

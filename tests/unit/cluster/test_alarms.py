@@ -84,7 +84,7 @@ def test_a_cluster_that_is_well_says_nothing() -> None:
 def test_a_lane_stalls_when_work_waits_nothing_runs_and_nothing_is_paused() -> None:
     [stall] = alarms(said(NODE), lanes(), None, (), NOW_MS)
     assert (stall.level, stall.page) == (Level.BAD, "lanes")
-    assert "Lane cpu-long stalls: 3 tasks wait" in stall.text
+    assert "Lane cpu-long is stalled: 3 tasks are queued" in stall.text
     assert texts(said(NODE), lanes(waits_s=5), None) == []
     [pause] = alarms(said(NODE), lanes(paused=True), None, (), NOW_MS)
     assert pause.level is Level.NOTE
@@ -94,7 +94,7 @@ def test_who_is_away_is_named_and_the_last_majority_too() -> None:
     knows = replace(NODE, peers=(PeerView(name="n3", peer="n3:7000", api="", connected=False),))
     found = texts(said(knows, NODE, "n3"), [], None)
     assert found[0].startswith("n3: it does not answer")
-    assert found[1] == "One more lost node stops the cluster."
+    assert found[1] == "If one more node fails, the cluster loses its quorum."
 
 
 def test_the_worst_comes_first() -> None:

@@ -57,7 +57,7 @@ def test_a_part_that_fails_says_so_and_goes_on() -> None:
 
     async def story(feeds: Feeds) -> None:
         reader = feeds.stream(["lanes"], ANN)
-        assert "this part of the page failed: ValueError" in await anext(reader)
+        assert "could not load this part of the page: ValueError" in await anext(reader)
         assert '"well": true' in await anext(reader)
         feeds.close()
         assert [told async for told in reader][1:] == []

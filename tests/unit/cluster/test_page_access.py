@@ -33,7 +33,7 @@ def test_a_token_counts_from_a_cookie_or_as_bearer() -> None:
 def test_who_may_read_may_not_act() -> None:
     refused = GUARDED.actor({"authorization": f"Bearer {READER}"}, HERE)
     assert isinstance(refused, Refusal)
-    assert "wall may only read" in refused.why
+    assert "wall has read-only access" in refused.why
     assert status(GUARDED.actor({"authorization": f"Bearer {ADMIN}"}, HERE)) == 200
 
 

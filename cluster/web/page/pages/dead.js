@@ -1,4 +1,4 @@
-// Tasks that failed for good: retried or discarded one by one, chosen, or all that a filter finds.
+// The dead-letter queue, with actions to retry or discard selected tasks or all that match a filter.
 
 import { html, nothing, table, attempts, errorLine, looked, options, ask, tasks } from "../parts.js";
 import { Choice } from "../choice.js";
@@ -7,7 +7,7 @@ import { list } from "../server.js";
 
 const choice = new Choice();
 const nameOf = (one) => (one.key === "0" ? one.place : one.key);
-const SINCE = { "": "ever", 3600: "an hour", 86400: "a day", 604800: "a week" };
+const SINCE = { "": "Any time", 3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days" };
 
 const filterOf = ({ handler = "", error = "", since = "" }) => ({ handler, error, since_ms: since ? String(Date.now() - since * 1000) : "" });
 
@@ -23,15 +23,15 @@ function search(event) {
 }
 
 export default {
-  title: "Dead",
+  title: "Dead letters",
   load: (query) => list("dead", filterOf(query)),
   view({ data, query, loading, mayAct, reload, redraw }) {
     const found = data?.tasks ?? [];
     const chosen = choice.of(found.map(nameOf));
     const isFiltered = query.handler || query.error || query.since;
     const act = async (verb, word, names) => {
-      const what = names ? tasks(names.length) : isFiltered ? "all dead tasks that this filter finds" : "all dead tasks";
-      const then = verb === "retry" ? "Each runs as a new task with a new key." : "They are listed no more and never run.";
+      const what = names ? tasks(names.length) : isFiltered ? "all dead tasks that match the filter" : "all dead tasks";
+      const then = verb === "retry" ? "Each runs as a new task with a new key." : "They are removed from the list and will not run.";
       const asked = { act: `dead-${verb}`, ...(names ? { names } : { filter: filterOf(query) }) };
       if (await ask(`${word} ${what}? ${then}`, word, asked)) {
         choice.clear();
@@ -41,27 +41,27 @@ export default {
     return html`
       <form role="search" @submit=${search}>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
-        <label>Text of the error<input type="search" name="error" .value=${query.error ?? ""}></label>
-        <label>Died within<select name="since">${options(SINCE, query.since)}</select></label>
-        <button class="strong">Search</button><button type="button" @click=${reload}>Look again</button>
+        <label>Error contains<input type="search" name="error" .value=${query.error ?? ""}></label>
+        <label>Failed<select name="since">${options(SINCE, query.since)}</select></label>
+        <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
       </form>
       ${mayAct && found.length ? html`<div class="tools">
-        <button ?disabled=${!chosen.length} @click=${() => act("retry", "Retry", chosen)}>Retry chosen</button>
-        <button ?disabled=${!chosen.length} @click=${() => act("discard", "Discard", chosen)}>Discard chosen</button>
-        <button @click=${() => act("retry", "Retry")}>Retry all${isFiltered ? " found" : ""}</button>
-        <button @click=${() => act("discard", "Discard")}>Discard all${isFiltered ? " found" : ""}</button>
-        <span class="dim">${chosen.length ? `${count(chosen.length)} chosen` : ""}</span></div>` : nothing}
-      ${!data ? html`<p class="none">${loading ? "Looking." : ""}</p>` : table({
-        caption: "Dead tasks",
-        note: data.count ? `${count(found.length)} of ${count(data.count)}, the newest first${looked(data)}.` : "",
-        rows: found, key: nameOf, none: isFiltered ? "No dead task fits." : "No task has failed for good, or all were dealt with.",
+        <button ?disabled=${!chosen.length} @click=${() => act("retry", "Retry", chosen)}>Retry selected</button>
+        <button ?disabled=${!chosen.length} @click=${() => act("discard", "Discard", chosen)}>Discard selected</button>
+        <button @click=${() => act("retry", "Retry")}>Retry all${isFiltered ? " matching" : ""}</button>
+        <button @click=${() => act("discard", "Discard")}>Discard all${isFiltered ? " matching" : ""}</button>
+        <span class="dim">${chosen.length ? `${count(chosen.length)} selected` : ""}</span></div>` : nothing}
+      ${!data ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : table({
+        caption: "Dead-letter queue",
+        note: data.count ? `${count(found.length)} of ${count(data.count)}, newest first${looked(data)}.` : "",
+        rows: found, key: nameOf, none: isFiltered ? "No dead tasks match the filter." : "The dead-letter queue is empty.",
         columns: [
           mayAct && choice.column(found.map(nameOf), nameOf, redraw),
-          { name: "task", cell: (one) => (one.key === "0" ? one.place : html`<a href="#tasks?key=${one.key}">${one.key}</a>`), kind: "tight" },
-          { name: "handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
-          { name: "died", cell: (one) => html`<span title=${exactly(one.died_ms)}>${moment(one.died_ms)}</span>`, kind: "tight" },
-          { name: "runs", cell: (one) => count(one.attempts.length), kind: "num" },
-          { name: "error", cell: story, kind: "whole" },
+          { name: "Task", cell: (one) => (one.key === "0" ? one.place : html`<a href="#tasks?key=${one.key}">${one.key}</a>`), kind: "tight" },
+          { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+          { name: "Failed at", cell: (one) => html`<span title=${exactly(one.died_ms)}>${moment(one.died_ms)}</span>`, kind: "tight" },
+          { name: "Attempts", cell: (one) => count(one.attempts.length), kind: "num" },
+          { name: "Error", cell: story, kind: "whole" },
         ],
       })}`;
   },

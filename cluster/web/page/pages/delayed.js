@@ -22,7 +22,7 @@ export default {
     const chosen = choice.of(found.map((one) => one.key));
     const ofHandler = query.handler ? ` of ${query.handler}` : "";
     const act = async (question, asked) => {
-      if (await ask(`${question} They never run.`, "Cancel them", asked)) {
+      if (await ask(`${question} They will not run.`, "Cancel tasks", asked)) {
         choice.clear();
         reload();
       }
@@ -30,24 +30,24 @@ export default {
     return html`
       <form role="search" @submit=${search}>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
-        <button class="strong">Search</button><button type="button" @click=${reload}>Look again</button>
+        <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
       </form>
       ${mayAct && found.length ? html`<div class="tools">
-        <button ?disabled=${!chosen.length} @click=${() => act(`Cancel ${tasks(chosen.length)}?`, { act: "cancel", keys: chosen })}>Cancel chosen</button>
+        <button ?disabled=${!chosen.length} @click=${() => act(`Cancel ${tasks(chosen.length)}?`, { act: "cancel", keys: chosen })}>Cancel selected</button>
         <button @click=${() => act(`Cancel all delayed tasks${ofHandler}?`, { act: "cancel-delayed", handler: query.handler ?? "" })}>Cancel all${ofHandler}</button>
       </div>` : nothing}
-      ${!data ? html`<p class="none">${loading ? "Looking." : ""}</p>` : table({
+      ${!data ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : table({
         caption: "Delayed tasks",
-        note: data.count ? `${count(found.length)} of ${count(data.count)}, the soonest first${looked(data)}.` : "",
-        rows: found, key: (one) => one.key, none: `No task${ofHandler} is delayed.`,
+        note: data.count ? `${count(found.length)} of ${count(data.count)}, next due first${looked(data)}.` : "",
+        rows: found, key: (one) => one.key, none: `There are no delayed tasks${ofHandler}.`,
         columns: [
           mayAct && choice.column(found.map((one) => one.key), (one) => one.key, redraw),
-          { name: "task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-          { name: "handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
-          { name: "due", cell: (one) => html`<span title=${exactly(one.due_ms)}>${moment(one.due_ms)}</span>`, kind: "tight" },
-          { name: "in", cell: (one) => seconds(Math.max(0, Math.round((one.due_ms - Date.now()) / 1000))), kind: "num" },
-          { name: "failed before", cell: (one) => (one.after ? count(one.after) : ""), kind: "num" },
-          { name: "last error", cell: (one) => errorLine(one.error), kind: "whole" },
+          { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
+          { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+          { name: "Due at", cell: (one) => html`<span title=${exactly(one.due_ms)}>${moment(one.due_ms)}</span>`, kind: "tight" },
+          { name: "Due in", cell: (one) => seconds(Math.max(0, Math.round((one.due_ms - Date.now()) / 1000))), kind: "num" },
+          { name: "Failed attempts", cell: (one) => (one.after ? count(one.after) : ""), kind: "num" },
+          { name: "Last error", cell: (one) => errorLine(one.error), kind: "whole" },
         ],
       })}`;
   },

@@ -1,4 +1,4 @@
-// Tasks of which nobody knows whether they had their effect, and runs that may have had it twice.
+// Tasks whose outcome is unknown, and runs that may have taken effect twice.
 
 import { html, nothing, table, attempts, ask, tasks } from "../parts.js";
 import { Choice } from "../choice.js";
@@ -13,46 +13,46 @@ export default {
   title: "In doubt",
   load: () => list("doubts"),
   view({ data, loading, mayAct, reload, redraw }) {
-    if (!data) return html`<p class="none">${loading ? "Looking." : ""}</p>`;
+    if (!data) return html`<p class="none">${loading ? "Loading…" : ""}</p>`;
     const keys = data.tasks.map((one) => one.key);
     const chosen = choice.of(keys);
     const handlers = [...new Set(data.tasks.map((one) => one.handler).filter(Boolean))];
     const act = async (decision, asked, what) => {
-      const then = decision === "executed" ? "The effect is there: they count as done and never run again." : "The effect is not there: they run.";
-      if (await ask(`${what}. ${then} Is that so?`, decision === "executed" ? "It happened" : "Run them", { act: `doubt-${decision}`, ...asked })) {
+      const then = decision === "executed" ? "Confirm that they took effect. They will be marked as done and will not run again." : "Confirm that they did not take effect. They will run again without a check.";
+      if (await ask(`${what}. ${then}`, decision === "executed" ? "Mark as done" : "Run again", { act: `doubt-${decision}`, ...asked })) {
         choice.clear();
         reload();
       }
     };
     return html`
       ${mayAct && keys.length ? html`<div class="tools">
-        <button ?disabled=${!chosen.length} @click=${() => act("executed", { keys: chosen }, tasks(chosen.length))}>Chosen ones happened</button>
-        <button ?disabled=${!chosen.length} @click=${() => act("retry", { keys: chosen }, tasks(chosen.length))}>Run chosen ones</button>
-        ${handlers.map((name) => html`<button @click=${() => act("executed", { handler: name }, `All tasks of ${name} that are in doubt`)}>All of ${name} happened</button>
-          <button @click=${() => act("retry", { handler: name }, `All tasks of ${name} that are in doubt`)}>Run all of ${name}</button>`)}
+        <button ?disabled=${!chosen.length} @click=${() => act("executed", { keys: chosen }, tasks(chosen.length))}>Mark selected as done</button>
+        <button ?disabled=${!chosen.length} @click=${() => act("retry", { keys: chosen }, tasks(chosen.length))}>Run selected again</button>
+        ${handlers.map((name) => html`<button @click=${() => act("executed", { handler: name }, `All tasks of ${name} that are in doubt`)}>Mark all ${name} tasks as done</button>
+          <button @click=${() => act("retry", { handler: name }, `All tasks of ${name} that are in doubt`)}>Run all ${name} tasks again</button>`)}
       </div>` : nothing}
       ${table({
-        caption: "In doubt", note: keys.length ? `${count(keys.length)} of ${count(data.total)}. Look at the world outside: is the effect there?` : "",
-        rows: data.tasks, key: (one) => one.key, none: "No task is in doubt.",
+        caption: "Tasks in doubt", note: keys.length ? `${count(keys.length)} of ${count(data.total)}. Check in the affected system whether each task took effect.` : "",
+        rows: data.tasks, key: (one) => one.key, none: "No tasks are in doubt.",
         columns: [
           mayAct && choice.column(keys, (one) => one.key, redraw),
-          { name: "task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-          { name: "handler", cell: (one) => one.handler || "not known yet", kind: "break" },
-          { name: "since", cell: (one) => html`<span title=${exactly(one.since_ms)}>${moment(one.since_ms)}</span>`, kind: "tight" },
-          { name: "ran on", cell: (one) => one.node || "a node that is gone" },
-          { name: "why", cell: story, kind: "whole" },
+          { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
+          { name: "Handler", cell: (one) => one.handler || "unknown", kind: "break" },
+          { name: "Since", cell: (one) => html`<span title=${exactly(one.since_ms)}>${moment(one.since_ms)}</span>`, kind: "tight" },
+          { name: "Ran on", cell: (one) => one.node || "a former node" },
+          { name: "Reason", cell: story, kind: "whole" },
         ],
       })}
       ${table({
         caption: "Possible double effects",
-        note: data.overtaken_total ? `${count(data.overtaken_total)} ever, the newest first. A run ended when another one already had the task.` : "",
+        note: data.overtaken_total ? `${count(data.overtaken_total)} in total, newest first. In each case a run finished after another node had taken the task over.` : "",
         rows: data.overtaken, key: (one) => `${one.key} ${one.session} ${one.attempt} ${one.at_ms}`, none: "None.",
         columns: [
-          { name: "task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-          { name: "when", cell: (one) => moment(one.at_ms), kind: "tight" },
-          { name: "ran on", cell: (one) => one.node || `session ${one.session}` },
-          { name: "and on", cell: (one) => one.by_node || `session ${one.by_session}` },
-          { name: "now", cell: (one) => one.outcome || "not ended" },
+          { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
+          { name: "Time", cell: (one) => moment(one.at_ms), kind: "tight" },
+          { name: "Ran on", cell: (one) => one.node || `session ${one.session}` },
+          { name: "Taken over by", cell: (one) => one.by_node || `session ${one.by_session}` },
+          { name: "Current state", cell: (one) => one.outcome || "unfinished" },
         ],
       })}`;
   },

@@ -4,14 +4,14 @@ import { html, nothing, table, ask, now } from "../parts.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
 
-const VERBS = { set: "limited to", clear: "no limit any more", pause: "paused", resume: "goes on", purge: "cancelled what waited", rename: "renamed", unrename: "renamed no more" };
+const VERBS = { set: "limited to", clear: "limit cleared", pause: "paused", resume: "resumed", purge: "purged", rename: "renamed", unrename: "rename undone" };
 
 export default {
   title: "Limits",
   isSteady: () => true,
   load: () => list("limits"),
   view({ data, loading, mayAct, reload }) {
-    if (!data) return html`<p class="none">${loading ? "Looking." : ""}</p>`;
+    if (!data) return html`<p class="none">${loading ? "Loading…" : ""}</p>`;
     const set = async (event) => {
       event.preventDefault();
       const { subject, value } = event.target.elements;
@@ -23,23 +23,23 @@ export default {
     };
     const inForce = [...data.paused, ...data.numbers, ...data.purged];
     const who = [
-      { name: "by", cell: (one) => one.who, kind: "break" },
-      { name: "when", cell: (one) => html`<span title=${exactly(one.at_ms)}>${moment(one.at_ms)}</span>`, kind: "tight" },
+      { name: "By", cell: (one) => one.who, kind: "break" },
+      { name: "Time", cell: (one) => html`<span title=${exactly(one.at_ms)}>${moment(one.at_ms)}</span>`, kind: "tight" },
     ];
     const what = [
-      { name: "subject", cell: (one) => one.subject, kind: "break" },
-      { name: "what", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.value == null ? "" : count(one.value)}` },
+      { name: "Subject", cell: (one) => one.subject, kind: "break" },
+      { name: "Setting", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.value == null ? "" : count(one.value)}` },
     ];
     return html`
       ${mayAct ? html`<form @submit=${set}>
         <label>Subject<input class="wide" name="subject" required list="subjects" placeholder="handler:NAME"></label>
         <datalist id="subjects">${["workers", "io-threads", "loop-tasks", "max-backlog-s", "lane:cpu-long", "lane:io-long"].map((name) => html`<option value=${name}></option>`)}</datalist>
-        <label>At most<input name="value" type="number" min="0" required></label><button class="strong">Set limit</button>
-      </form><p class="dim">A limit holds on each node, also after restarts, until it is cleared.</p>` : nothing}
+        <label>Limit<input name="value" type="number" min="0" required></label><button class="strong">Set limit</button>
+      </form><p class="dim">Limits survive restarts. They apply per node, except for the cluster-wide total:NAME, rate:NAME and tenant:NAME.</p>` : nothing}
       ${table({
-        caption: "In force", rows: inForce, key: (one) => `${one.verb} ${one.subject}`, none: "Nothing: all is as measured.",
+        caption: "Active limits", rows: inForce, key: (one) => `${one.verb} ${one.subject}`, none: "No limits are set.",
         columns: [...what, ...who, mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${end(one)}>${one.verb === "pause" ? "Resume" : "Clear"}</button>` }],
       })}
-      ${table({ caption: "Changes", note: "The newest first.", rows: [...data.history].reverse(), key: (one) => one.number, none: "None yet.", columns: [...what, ...who] })}`;
+      ${table({ caption: "Change history", note: "Newest first.", rows: [...data.history].reverse(), key: (one) => one.number, none: "None yet.", columns: [...what, ...who] })}`;
   },
 };

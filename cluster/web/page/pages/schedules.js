@@ -1,11 +1,11 @@
-// What comes again, and when next.
+// Schedules and their next firing times.
 
 import { html, nothing, table, ask, now } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
 const when = (one) => (one.cron ? html`<code>${one.cron}</code> ${one.zone || "UTC"}` : one.every_ms ? `every ${seconds(one.every_ms / 1000)}` : `once, ${moment(one.at_ms)}`);
-const SKIPPED = { misfire: "nobody was there to fire them", overlap: "the one before still ran", full: "too many waited" };
+const SKIPPED = { misfire: "missed while the cluster was unavailable", overlap: "the previous run had not finished", full: "too many firings were queued" };
 
 function next(one) {
   if (one.error) return html`<span class="bad">${one.error}</span>`;
@@ -18,23 +18,23 @@ export default {
   isSteady: () => true,
   load: () => list("schedules"),
   view({ data, loading, mayAct, reload }) {
-    if (!data) return html`<p class="none">${loading ? "Looking." : ""}</p>`;
+    if (!data) return html`<p class="none">${loading ? "Loading…" : ""}</p>`;
     const act = (verb, one) => async () => {
       const asked = { act: `schedule-${verb}`, name: one.name };
-      const question = { remove: `Remove the schedule ${one.name}? Tasks that it made go on.`, run: `Run ${one.name} now, beside its times?` }[verb];
+      const question = { remove: `Remove the schedule ${one.name}? Tasks that it has already created still run.`, run: `Run ${one.name} now, in addition to its scheduled runs?` }[verb];
       if (await (question ? ask(question, verb === "run" ? "Run now" : "Remove", asked) : now(asked))) reload();
     };
     return table({
-      caption: "Schedules", note: data.schedules.length ? "Times are in your zone; the rule is read in its own." : "",
-      rows: data.schedules, key: (one) => one.name, none: "There are none. `quorate schedule add` makes one.",
+      caption: "Schedules", note: data.schedules.length ? "Times are shown in your time zone. Each cron expression uses the zone shown next to it." : "",
+      rows: data.schedules, key: (one) => one.name, none: "There are no schedules. Create one with quorate schedule add.",
       columns: [
-        { name: "schedule", cell: (one) => one.name, kind: "break" },
-        { name: "runs", cell: (one) => html`${one.handler}(${one.arguments})`, kind: "break" },
-        { name: "when", cell: when },
-        { name: "next", cell: next, kind: "tight" },
-        { name: "last", cell: (one) => one.last_ms ? html`<a href="#tasks?key=${one.last_key}">${moment(one.last_ms)}</a>` : "never", kind: "tight" },
-        { name: "fired", cell: (one) => count(one.fired), kind: "num" },
-        { name: "skipped", cell: (one) => (one.skipped ? `${moment(one.skipped_from_ms)}: ${SKIPPED[one.skipped] ?? one.skipped}` : "") },
+        { name: "Schedule", cell: (one) => one.name, kind: "break" },
+        { name: "Task", cell: (one) => html`${one.handler}(${one.arguments})`, kind: "break" },
+        { name: "Rule", cell: when },
+        { name: "Next runs", cell: next, kind: "tight" },
+        { name: "Last run", cell: (one) => one.last_ms ? html`<a href="#tasks?key=${one.last_key}">${moment(one.last_ms)}</a>` : "never", kind: "tight" },
+        { name: "Fired", cell: (one) => count(one.fired), kind: "num" },
+        { name: "Skipped", cell: (one) => (one.skipped ? `${moment(one.skipped_from_ms)}: ${SKIPPED[one.skipped] ?? one.skipped}` : "") },
         mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${act("run", one)}>Run now</button>
           <button @click=${act(one.is_paused ? "resume" : "pause", one)}>${one.is_paused ? "Resume" : "Pause"}</button>
           <button @click=${act("remove", one)}>Remove</button>` },

@@ -1,14 +1,14 @@
-// What ran lately, and the whole life of one task.
+// Recent runs, and the full history of one task.
 
 import { html, svg, nothing, table, attempts, errorLine, marked, options, ask } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
 const STATES = {
-  done: "succeeded", failed: "failed, runs again", dead: "failed for good", abandoned: "may have run, never again",
+  done: "succeeded", failed: "failed, will retry", dead: "failed permanently", abandoned: "abandoned, may have run",
   cancelled: "cancelled", expired: "expired", "in doubt": "in doubt",
 };
-const SINCE = { "": "ever", 900: "15 minutes", 3600: "an hour", 86400: "a day" };
+const SINCE = { "": "Any time", 900: "Last 15 minutes", 3600: "Last hour", 86400: "Last 24 hours" };
 const looks = (state) => (state === "done" ? "good" : state === "cancelled" || state === "expired" ? "dim" : "bad");
 
 const filterOf = ({ handler, state, error, since, cursor }) => ({ handler, state, error, cursor, since_ms: since ? String(Date.now() - since * 1000) : "" });
@@ -36,51 +36,51 @@ function lifeline(one) {
 function event(one, run) {
   const since = one.submitted_ms ? `, ${seconds(Math.max(0, run.ended_ms - one.submitted_ms) / 1000)} after the submit` : "";
   return html`<li class="is-${looks(run.state)}"><b>${run.attempt ? `Attempt ${run.attempt} ` : ""}${STATES[run.state] ?? run.state}</b>
-    <span class="dim"><span title=${exactly(run.ended_ms)}>${moment(run.ended_ms)}</span>${since}, on ${run.node}${run.run_s ? `, ran ${seconds(run.run_s)}` : ""}</span>
+    <span class="dim"><span title=${exactly(run.ended_ms)}>${moment(run.ended_ms)}</span>${since}, on ${run.node}${run.run_s ? `, ran for ${seconds(run.run_s)}` : ""}</span>
     ${run.error ? html`<pre>${run.error}</pre>` : nothing}</li>`;
 }
 
 function detail(one, { mayAct, reload }) {
   const cancel = async () => {
-    const isDone = await ask(`Cancel task ${one.key}? If it runs, it is told to stop; part of its effect may be there.`, "Cancel it", { act: "cancel", keys: [one.key] });
+    const isDone = await ask(`Cancel task ${one.key}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys: [one.key] });
     if (isDone) reload();
   };
   const isOpen = ["delayed", "waiting", "running", "retrying"].includes(one.state);
   const far = one.progress, more = one.dead ?? one.doubt;
-  return html`<p><a href="#tasks">What ran lately</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
+  return html`<p><a href="#tasks">Recent runs</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
     ${one.whys.map((text) => html`<p>${marked(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
-    ${far ? html`<p>It says: ${far.done}${far.total ? ` of ${far.total}` : ""} ${far.note}</p>` : nothing}
+    ${far ? html`<p>Progress: ${far.done}${far.total ? ` of ${far.total}` : ""} ${far.note}</p>` : nothing}
     ${mayAct && isOpen ? html`<div class="tools"><button @click=${cancel}>Cancel</button></div>` : nothing}
     ${one.dead ? html`<p><a href="#dead?${new URLSearchParams({ handler: one.dead.handler })}">Retry or discard it</a></p>` : nothing}
-    ${one.doubt ? html`<p><a href="#doubts">Decide whether it happened</a></p>` : nothing}
+    ${one.doubt ? html`<p><a href="#doubts">Resolve this task</a></p>` : nothing}
     ${one.runs.length ? lifeline(one) : nothing}
     <ol class="life">
       ${one.submitted_ms ? html`<li><b>Accepted</b> <span class="dim" title=${exactly(one.submitted_ms)}>${moment(one.submitted_ms)}</span></li>` : nothing}
       ${one.runs.map((run) => event(one, run))}</ol>
-    ${more ? html`<details><summary>Its call, and the whole errors</summary><pre>${more.handler}(${more.arguments})</pre>${attempts(more.attempts)}</details>` : nothing}
-    ${one.result != null ? html`<h2>What it returned</h2><pre>${one.result}</pre>` : nothing}${one.no_result ? html`<p class="dim">${one.no_result}</p>` : nothing}
-    ${one.output ? html`<h2>What it wrote</h2><p class="dim">Kept by ${one.output.node}.</p><pre>${one.output.text}</pre>` : nothing}`;
+    ${more ? html`<details><summary>Arguments and full errors</summary><pre>${more.handler}(${more.arguments})</pre>${attempts(more.attempts)}</details>` : nothing}
+    ${one.result != null ? html`<h2>Result</h2><pre>${one.result}</pre>` : nothing}${one.no_result ? html`<p class="dim">${one.no_result}</p>` : nothing}
+    ${one.output ? html`<h2>Output</h2><p class="dim">Captured on ${one.output.node}.</p><pre>${one.output.text}</pre>` : nothing}`;
 }
 
-function lately(data, query) {
-  if (!data.is_kept) return html`<p class="none">This cluster keeps no history: its nodes run with --history-mb 0.</p>`;
+function recentRuns(data, query) {
+  if (!data.is_kept) return html`<p class="none">Task history is disabled, because the nodes run with --history-mb 0.</p>`;
   const note = [
-    data.back_to_ms ? `Looked back to ${moment(data.back_to_ms)}, the newest first.` : "",
-    data.left_out ? `${count(data.left_out)} more succeeded in that time, in floods, and are not told one by one.` : "",
+    data.back_to_ms ? `Newest first, searched back to ${moment(data.back_to_ms)}.` : "",
+    data.left_out ? `${count(data.left_out)} more successful runs were not recorded individually, because of high throughput.` : "",
   ].join(" ");
   return html`${table({
-    caption: "What ran lately", note, rows: data.runs, key: (one) => `${one.key} ${one.attempt} ${one.ended_ms}`, none: "No run fits that ended in this time.",
+    caption: "Recent runs", note, rows: data.runs, key: (one) => `${one.key} ${one.attempt} ${one.ended_ms}`, none: "No runs match the filter.",
     columns: [
-      { name: "task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-      { name: "handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
-      { name: "state", cell: (one) => html`<span class=${looks(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
-      { name: "ended", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
-      { name: "ran", cell: (one) => (one.run_s ? seconds(one.run_s) : "< 1 ms"), kind: "num" },
-      { name: "attempt", cell: (one) => one.attempt || "", kind: "num" },
-      { name: "on", cell: (one) => one.node },
-      { name: "error", cell: (one) => errorLine(one.error), kind: "whole" },
+      { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
+      { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+      { name: "State", cell: (one) => html`<span class=${looks(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
+      { name: "Finished", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
+      { name: "Run time", cell: (one) => (one.run_s ? seconds(one.run_s) : "< 1 ms"), kind: "num" },
+      { name: "Attempt", cell: (one) => one.attempt || "", kind: "num" },
+      { name: "Node", cell: (one) => one.node },
+      { name: "Error", cell: (one) => errorLine(one.error), kind: "whole" },
     ],
-  })}${data.cursor ? html`<p><a href="#tasks?${new URLSearchParams({ ...query, cursor: data.cursor })}">Older ones</a></p>` : nothing}`;
+  })}${data.cursor ? html`<p><a href="#tasks?${new URLSearchParams({ ...query, cursor: data.cursor })}">Older runs</a></p>` : nothing}`;
 }
 
 export default {
@@ -91,13 +91,13 @@ export default {
     const { data, query, loading, reload } = context;
     const isOfQuery = data && (query.key ? data.key === query.key : data.runs);
     return html`<form role="search" @submit=${search}>
-        <label>Key of a task<input name="key" inputmode="numeric" .value=${query.key ?? ""}></label>
+        <label>Task key<input name="key" inputmode="numeric" .value=${query.key ?? ""}></label>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
-        <label>State<select name="state">${options({ "": "any", ...STATES }, query.state)}</select></label>
-        <label>Text of the error<input type="search" name="error" .value=${query.error ?? ""}></label>
-        <label>Ended within<select name="since">${options(SINCE, query.since)}</select></label>
-        <button class="strong">Search</button><button type="button" @click=${reload}>Look again</button>
+        <label>State<select name="state">${options({ "": "Any", ...STATES }, query.state)}</select></label>
+        <label>Error contains<input type="search" name="error" .value=${query.error ?? ""}></label>
+        <label>Finished<select name="since">${options(SINCE, query.since)}</select></label>
+        <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
       </form>
-      ${!isOfQuery ? html`<p class="none">${loading ? "Looking." : ""}</p>` : query.key ? detail(data, context) : lately(data, query)}`;
+      ${!isOfQuery ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : query.key ? detail(data, context) : recentRuns(data, query)}`;
   },
 };
