@@ -132,8 +132,8 @@ class RetryLater(ExecutorError):
 
     def __init__(self, after_s: float, why: str = "") -> None:
         if isinstance(after_s, bool) or not isinstance(after_s, int | float) or not 0 <= after_s < math.inf:
-            raise ValueError(f"RetryLater: after_s is {after_s!r}; give seconds from 0")
-        super().__init__(why or f"again in {after_s:g} s")
+            raise ValueError(f"RetryLater: after_s is {after_s!r}; expected a non-negative number of seconds")
+        super().__init__(why or f"retry in {after_s:g} s")
         self.after_s = float(after_s)
 
 
@@ -165,4 +165,7 @@ def needs_linux(what: str) -> str | None:
     """Why it cannot be used on this system; None: it can. Asked when it is used, so that programs that only name it run anywhere."""
     if sys.platform == "linux":
         return None
-    return f"{what} needs Linux, and this is {sys.platform}: from here a client can submit tasks, and quorate.testing runs them in tests"
+    return (
+        f"{what} needs Linux, but this platform is {sys.platform}; you can still submit tasks with a client, "
+        "and run them in tests with quorate.testing"
+    )

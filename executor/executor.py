@@ -157,7 +157,7 @@ class Executor:
         """
         with self._starting:
             if self._is_started:
-                raise ExecutorError("this executor was started before; make a new one")
+                raise ExecutorError("this executor has already been started or stopped; create a new one")
             self._start(timeout_s)
 
     def _start(self, timeout_s: float) -> None:
@@ -167,10 +167,16 @@ class Executor:
         owner.thread.start()
         is_up = owner.is_up.wait(min(timeout_s, SLOW_S))
         if not is_up and timeout_s > SLOW_S:
-            log.warning("no handler is ready after %g s: imports and start hooks may take %g s", SLOW_S, timeout_s)
+            log.warning(
+                "no handler is ready after %g s; waiting up to %g s in total for imports and start hooks",
+                SLOW_S,
+                timeout_s,
+            )
             is_up = owner.is_up.wait(timeout_s - SLOW_S)
         if owner.failure is not None or not (is_up or owner.versions.is_any_ready):
-            reason = owner.failure or f"no worker said hello within {timeout_s} s"
+            reason = (
+                owner.failure or f"no worker became ready within {timeout_s} s; check for slow imports or start hooks"
+            )
             self._stop(0.0)
             raise HandlerLoadError(f"the executor cannot start: {reason}")
 

@@ -45,7 +45,7 @@ def from_fields(kind: type[T], values: object) -> T:
     wanted: Any = kind
     types = _types(wanted)
     if not isinstance(values, list):
-        raise TypeError(f"{values!r:.200} is no list")
+        raise TypeError(f"{values!r:.200} is not a list")
     return kind(**{name: _read(types[name], value) for name, value in zip(types, values, strict=True)})
 
 
@@ -70,4 +70,4 @@ def _read(kind: Any, value: Any) -> Any:
         for part in parts:
             if part is not type(None) and get_origin(part) is not type:
                 return _read(part, value)
-    raise TypeError(f"{value!r:.200} is no {kind}")
+    raise TypeError(f"{value!r:.200} is not of type {kind}")

@@ -100,7 +100,7 @@ class OwnerThread:
             while not self._is_over():
                 self._turn()
         except Exception as error:
-            log.exception("the executor's thread broke; its tasks are returned")
+            log.exception("the executor thread crashed; returning its tasks")
             self.failure = self.failure or repr(error)
         finally:
             try:
@@ -195,10 +195,10 @@ class OwnerThread:
                 scheduler.looked(runner.number, runner.running(), now)
             is_late = runner.draining_s is not None and now - runner.draining_s > DRAIN_S
             if is_late and not scheduler.numbers(runner.number):  # its stop hooks do not come to an end
-                why = "it did not leave when it had drained"
+                why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
         for number_of_runner, number in self._outcomes.overdue(now):
-            why = "it did not heed its cancellation"
+            why = "the task did not stop after its cancellation"
             reason = KillReason(number=number, status=Status.CANCELLED, why=why)
             supervisor.runners[number_of_runner].kill(reason)
         if now >= self._gauges_s:
@@ -277,7 +277,7 @@ class OwnerThread:
             try:
                 message = parse_message(raw)
             except FrameError as error:
-                log.error("%s sent a message that makes no sense and is ended: %s", runner.name, error)
+                log.error("%s sent an invalid message and will be killed: %s", runner.name, error)
                 runner.end()
             else:
                 self.dispatch.receive(runner, message, now)
@@ -303,7 +303,7 @@ class OwnerThread:
             killed = "" if runner.killed is None else f": {runner.killed.why}"
             early = f"a worker ended before it was ready ({how}){killed}"
             self._not_started(runner.source, runner.refusal or early)
-            log.warning("runner %d did not come up: %s%s", runner.number, why, killed)
+            log.warning("runner %d failed to start: %s%s", runner.number, why, killed)
 
     def _tell_deaths(self) -> None:
         """To a worker that has loaded the same, for its `@on_failure`. Those of which none is ready wait."""
@@ -359,7 +359,7 @@ class OwnerThread:
             _surely(partial(self._accept, self._inbox.popleft(), now))
         self._report(is_last=True)
         if self._intake.held:
-            log.error("%d tasks have got no outcome", self._intake.held)
+            log.error("%d tasks were left without an outcome", self._intake.held)
 
 
 def _surely(step: Callable[[], None]) -> None:
@@ -367,4 +367,4 @@ def _surely(step: Callable[[], None]) -> None:
     try:
         step()
     except Exception:
-        log.exception("the executor ends with a fault")
+        log.exception("an error occurred while the executor was shutting down")

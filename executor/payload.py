@@ -47,7 +47,7 @@ def _check(value: object, path: str, depth: int) -> None:
             raise PayloadError(f"{path}: the str is not valid Unicode ({error.reason}); send bytes") from None
     elif isinstance(value, datetime) and kind is datetime:
         if value.utcoffset() is None:
-            raise PayloadError(f"{path}: the datetime has no time zone; give it one, e.g. tzinfo=timezone.utc")
+            raise PayloadError(f"{path}: the datetime has no time zone; set one, such as tzinfo=timezone.utc")
     elif depth >= DEPTH_MAX:
         raise PayloadError(f"{path[:200]}: nested deeper than {DEPTH_MAX} (or it contains itself); flatten it")
     elif isinstance(value, list | tuple) and kind in (list, tuple):
@@ -88,7 +88,9 @@ def _from_ext(code: int, data: bytes) -> object:
         return date.fromisoformat(data.decode())
     if code == _EXT_LOST:
         raise ValueLost(data.decode(errors="replace"))
-    raise PayloadError(f"unknown extension type {code} in a payload; is the sender newer than this node?")
+    raise PayloadError(
+        f"unknown extension type {code} in a payload; check whether the sender runs a newer version of Quorate"
+    )
 
 
 def _from_ext_with_zone(zones: Iterator[str], code: int, data: bytes) -> object:
@@ -111,7 +113,8 @@ def _encode(value: object, path: str, convert: Callable[[object], object]) -> by
 def _bounded(data: bytes, path: str) -> bytes:
     if len(data) > PAYLOAD_BYTES_MAX:
         raise PayloadError(
-            f"{path}: {len(data)} bytes encoded, the limit is {PAYLOAD_BYTES_MAX}; send a reference to the data"
+            f"{path}: the encoded size is {len(data)} bytes, but the limit is {PAYLOAD_BYTES_MAX}; store the data "
+            "elsewhere and send a reference to it"
         )
     return data
 
@@ -224,7 +227,7 @@ def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
         args, kwargs = value
         if type(args) is list and type(kwargs) is dict and (not kwargs or {type(name) for name in kwargs} == _STR):
             return args, kwargs
-    raise PayloadError("the bytes are no encoded arguments; build them with encode_arguments(args, kwargs)")
+    raise PayloadError("the bytes are not encoded arguments; create them with encode_arguments(args, kwargs)")
 
 
 class CallShape(NamedTuple):

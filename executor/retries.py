@@ -107,29 +107,32 @@ class Retry:
     def __post_init__(self) -> None:
         if type(self.max_attempts) is not int or not 1 <= self.max_attempts <= ATTEMPTS_MAX:
             raise HandlerError(
-                f"retry: max_attempts is {self.max_attempts!r}; give a whole number from 1 to {ATTEMPTS_MAX}"
+                f"retry: max_attempts is {self.max_attempts!r}; expected an integer from 1 to {ATTEMPTS_MAX}"
             )
         for name, seconds in (("base_s", self.base_s), ("cap_s", self.cap_s)):
             if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-                raise HandlerError(f"retry: {name} is {seconds!r}; give seconds")
+                raise HandlerError(f"retry: {name} is {seconds!r}; expected a number of seconds")
             if not 0 <= seconds <= AFTER_MAX_S:
-                raise HandlerError(f"retry: {name} is {seconds}; give seconds from 0 to {AFTER_MAX_S:g}")
+                raise HandlerError(f"retry: {name} is {seconds}; expected 0 to {AFTER_MAX_S:.0f} seconds")
         if self.cap_s < self.base_s:
-            raise HandlerError(f"retry: cap_s is {self.cap_s}, below base_s of {self.base_s}")
+            raise HandlerError(f"retry: cap_s is {self.cap_s}, but must be at least base_s ({self.base_s})")
         if isinstance(self.never, str) or not isinstance(self.never, Sequence):
-            raise HandlerError(f"retry: never is {self.never!r}; give a tuple of error classes or their names")
+            raise HandlerError(f"retry: never is {self.never!r}; expected a tuple of exception classes or their names")
         if not isinstance(self.on, Mapping) or len(self.on) + len(self.never) > RULES_MAX:
-            raise HandlerError(f"retry: on is {self.on!r}; give at most {RULES_MAX} rules by error class")
+            raise HandlerError(
+                f"retry: on is {self.on!r}; expected a mapping by exception class, with at most {RULES_MAX} rules in "
+                "`on` and `never` together"
+            )
         rules: dict[str, Retry | None] = {}
         for named, rule in self.on.items():
             if rule is not None and not isinstance(rule, Retry):
-                raise HandlerError(f"retry: on[{named!r}] is {rule!r}; give a Retry, or None for no retry")
+                raise HandlerError(f"retry: on[{named!r}] is {rule!r}; expected a Retry, or None to disable retries")
             if rule is not None and (rule.on or rule.never):
-                raise HandlerError(f"retry: the rule for {named!r} has rules itself; put them beside it")
+                raise HandlerError(f"retry: the rule for {named!r} has nested rules; move them to the outer Retry")
             rules[_name(named)] = rule
         never = tuple(sorted(_name(named) for named in self.never))
         if both := sorted(set(rules) & set(never)):
-            raise HandlerError(f"retry: {', '.join(both)} stands in `on` and in `never`")
+            raise HandlerError(f"retry: {', '.join(both)} appears in both `on` and `never`; remove it from one of them")
         object.__setattr__(self, "on", rules)
         object.__setattr__(self, "never", never)
 
@@ -173,7 +176,7 @@ class Retry:
         try:
             return from_fields(Retry, fields)
         except (TypeError, ValueError):
-            raise HandlerError(f"a worker declared a retry policy that makes no sense: {fields!r:.500}") from None
+            raise HandlerError(f"a worker sent an invalid retry policy: {fields!r:.500}") from None
 
 
 def _name(named: object) -> str:
@@ -181,7 +184,7 @@ def _name(named: object) -> str:
         return class_names(named)[0] if class_names(named) else named.__name__
     if isinstance(named, str) and named:
         return stored_name(named)
-    raise HandlerError(f"retry: {named!r} is no error class and no name of one")
+    raise HandlerError(f"retry: {named!r} is not an exception class or the name of one")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -246,7 +249,7 @@ def decide(
     if MISFIT in fault.classes[:1]:
         count = failures.get(MISFIT, 0) + 1
         if count >= MISFIT_WAITS.max_attempts:
-            return GiveUp(why="for an hour no node had a version of the handler that takes this call")
+            return GiveUp(why="for an hour, no node had a version of the handler that accepts these arguments")
         return Again(after_s=ceiling_s(MISFIT_WAITS, count), rule=MISFIT)
     if policy is None:
         return GiveUp(why="" if fault.after_s is None else "the handler has retry=None")
@@ -266,7 +269,7 @@ def decide(
 def _later(after_s: float, count: int) -> Again | GiveUp:
     """A handler that never stops to ask for it does not keep a worker busy."""
     if count >= ATTEMPTS_MAX:
-        return GiveUp(why=f"it asked {count:,} times to be run later")
+        return GiveUp(why=f"the handler raised RetryLater {count:,} times")
     least_s = 0.0 if count <= LATER_AT_ONCE else LATER_LEAST_S
     return Again(after_s=min(max(least_s, after_s), AFTER_MAX_S), rule=LATER)
 

@@ -43,23 +43,26 @@ def locate(function: Callable[..., Any]) -> SubmittedFunction:
     module = getattr(function, "__module__", None)
     if not callable(function) or not isinstance(place, str) or not isinstance(module, str):
         raise HandlerError(
-            f"{function!r} cannot be submitted: it has no name that a worker process could import; define a function in a module"
+            f"{function!r} cannot be submitted: it has no name that a worker process could import; define a "
+            "function at the top level of a module"
         )
     if "<lambda>" in place or "<locals>" in place:
         raise HandlerError(
-            f"{module}.{place} cannot be submitted: it exists only inside another function; move it to the top of its module"
+            f"{module}.{place} cannot be submitted: it is a lambda or a nested function; define it with def at "
+            "the top level of its module"
         )
     if module == SCRIPT_MODULE:
         raise HandlerError(
-            f"{place} cannot be submitted while its own script is loaded by a worker process; "
-            'let the script start its work under: if __name__ == "__main__"'
+            f"{place} cannot be submitted while a worker process is importing its script; put the script's main "
+            'code under if __name__ == "__main__"'
         )
     found: Any = sys.modules.get(module)
     for part in place.split("."):
         found = getattr(found, part, None)
     if found is not function:
         raise HandlerError(
-            f"{module}.{place} cannot be submitted: that name leads to {found!r:.60}; submit a function by the name it has there"
+            f"{module}.{place} cannot be submitted: that name refers to a different object, {found!r:.60}; submit "
+            "a function that can be imported by its own name"
         )
     module, file = _importable(module, place)
     name = f"{module}:{place}"
@@ -82,7 +85,8 @@ def _importable(module: str, place: str) -> tuple[str, str | None]:
     file = getattr(main, "__file__", None)
     if file is None:
         raise HandlerError(
-            f"{place} cannot be submitted: it was typed into an interpreter, and no worker process can import it; put it into a file"
+            f"{place} cannot be submitted: it was defined in an interactive session, so worker processes cannot "
+            "import it; move it to a file"
         )
     return "__main__", str(file)
 

@@ -154,7 +154,7 @@ def check(
     found = check_as_handler(_registered(function))
     if found is None:
         name = getattr(function, "__name__", function)
-        raise HandlerError(f"handler {name!r} has no check: give it one with @handler(check=...)")
+        raise HandlerError(f"handler {name!r} has no check; add one with @handler(check=...)")
     call = HandlerCall(found, found.declaration.name)
     context = Context(key=key, attempt=attempt, handler=call.handler, kind=kind)
     positional, named = call.arguments(encode_arguments(args, kwargs), lambda: context)

@@ -230,7 +230,7 @@ class MemoryTasks:
         if not isinstance(event, Arrived):
             name = self.handler_of(task.key)
             raise HandlerError(
-                f"handler {name!r} was removed or given another guarantee after task {task.key} was submitted"
+                f"handler {name!r} was removed, or its guarantee changed, after task {task.key} was submitted"
             )
         return event.records[0]
 
@@ -244,7 +244,7 @@ class MemoryTasks:
         if delivery.is_check:
             return task._replace(handler=check_name(task.handler))
         if task.expires_ms and (late_ms := self._now_ms() - task.expires_ms) >= 0:
-            error = f"it had not begun when it expired, {late_ms / 1000:.3g} s ago"
+            error = f"the task was skipped because it had not begun when it expired, {late_ms / 1000:.3g} s ago"
             return self.ended(key, RunOutcome(key, key, Status.EXPIRED, error=error))
         return task
 

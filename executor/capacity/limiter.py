@@ -61,12 +61,15 @@ class Limiter:
         self._is_starting = False
         before = self.limit
         self._value = max(LIMIT_MIN, self._value / 2)
-        return f"{before} -> {self.limit}: a task ran into its time-out"
+        return f"{before} -> {self.limit}: a task timed out"
 
     def _end_window(self, short_s: float, peak: int) -> str | None:
         if self._is_local != (short_s < LOCAL_S):
             before, self._is_local = self.limit, not self._is_local
-            return f"{before} -> {self.limit}: {short_s * 1000:.3g} ms {'is' if self._is_local else 'may be'} no other machine's"
+            return (
+                f"{before} -> {self.limit}: a mean latency of {short_s * 1000:.3g} ms suggests "
+                f"{'local' if self._is_local else 'remote'} I/O"
+            )
         if self._is_local:
             return None  # the limit stays as it was, for when it asks another machine after all
         if self._long_s == 0.0:
@@ -88,4 +91,7 @@ class Limiter:
         self._value = min(max(self._value, LIMIT_MIN), LIMIT_MAX)
         if self.limit == before:
             return None
-        return f"{before} -> {self.limit}: {short_s * 1000:.3g} ms now, {self._long_s * 1000:.3g} ms lately, {peak} at once"
+        return (
+            f"{before} -> {self.limit}: latency is {short_s * 1000:.3g} ms, long-term mean "
+            f"{self._long_s * 1000:.3g} ms, peak concurrency {peak}"
+        )

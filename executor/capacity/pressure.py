@@ -54,7 +54,7 @@ class Pressure:
         was, self.memory_share = self.is_short_of_memory, memory_share
         self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was else MEMORY_SHARE_MAX)
         if was != self.is_short_of_memory:
-            decision = "takes nothing more in, adds no place" if not was else "takes work in again"
+            decision = "stop accepting tasks and adding slots" if not was else "resume accepting tasks"
             changes.append((decision, f"memory in use: {memory_share:.0%} of the limit"))
         changes += self._squeeze(cpu_pressure, long_slots, now)
         return changes
@@ -75,7 +75,10 @@ class Pressure:
         if self.squeezed == before:
             return []
         self._changed_s = now
-        change = "one long place less" if self.squeezed > before else "one long place more"
+        change = "remove one slot for long tasks" if self.squeezed > before else "restore one slot for long tasks"
         return [
-            (change, f"CPU pressure {cpu_pressure:.0f} %, the executor's thread is up to {lag_s * 1000:.0f} ms late")
+            (
+                change,
+                f"CPU pressure is {cpu_pressure:.0f}%, and the p99 lag of the executor thread is {lag_s * 1000:.0f} ms",
+            )
         ]

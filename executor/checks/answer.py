@@ -74,15 +74,16 @@ def read_answer(said: object) -> CheckResult:
 def require_settle(name: str, *, is_fencing: bool, settle_s: float) -> None:
     """Raises HandlerError unless the two make sense together: what only observes must know how long to wait."""
     if isinstance(settle_s, bool) or not math.isfinite(settle_s) or settle_s < 0:
-        raise HandlerError(f"{name}: settle_s is {settle_s!r}; give seconds, 0 or more")
+        raise HandlerError(f"{name}: settle_s is {settle_s!r}; expected a non-negative number of seconds")
     if not is_fencing and settle_s == 0:
         raise HandlerError(
-            f"{name} only observes, so an effect may still be on the way when it is asked: give settle_s, the seconds after which it "
-            "surely has arrived; or is_fencing=True if a second effect of the same key is excluded over there"
+            f"{name} is not fencing, so an effect could still arrive after the check; set settle_s to the longest "
+            "time in seconds that an effect can take to arrive, or pass is_fencing=True if the target system "
+            "rejects a second effect with the same key"
         )
 
 
 def require_timeout(name: str, timeout_s: float) -> None:
     """Raises HandlerError unless it is a finite time above 0."""
     if isinstance(timeout_s, bool) or not math.isfinite(timeout_s) or timeout_s <= 0:
-        raise HandlerError(f"{name}: timeout_s is {timeout_s!r}; give seconds above 0")
+        raise HandlerError(f"{name}: timeout_s is {timeout_s!r}; expected a positive number of seconds")

@@ -131,7 +131,7 @@ class AsyncSqlCheck:
                 await self._prepare(connection)
                 row = await _first_row(connection, self._text.find(context.key))
         except Exception as error:
-            return unknown(f"the table {self._text.table} could not be asked", error)
+            return unknown(f"the table {self._text.table} could not be queried", error)
         return read_row(row, self._text)
 
     @asynccontextmanager

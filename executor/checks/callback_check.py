@@ -48,9 +48,11 @@ class CallbackCheck:
         if isinstance(target, str):
             module, _, name = target.partition(":")
             if not module or not name:
-                raise HandlerError(f"checks.callback({target!r}): write it as 'module:function'")
+                raise HandlerError(f"checks.callback({target!r}): the name must have the form 'module:function'")
         elif not callable(target):
-            raise HandlerError(f"checks.callback was given {target!r}, which cannot be called")
+            raise HandlerError(
+                f"checks.callback({target!r}): the argument is not callable; pass a function or 'module:function'"
+            )
         self.is_fencing = is_fencing
         self.settle_s = settle_s if settle_s is not None else 0.0 if is_fencing else SETTLE_S
         self._target = target
@@ -125,7 +127,9 @@ def as_check(given: object) -> Check:
         return given
     if isinstance(given, str) or callable(given):
         return CallbackCheck(given)
-    raise HandlerError(f"check={given!r} is no check: use one of executor.checks, or a function")
+    raise HandlerError(
+        f"check={given!r} is not a check; use a check from quorate.checks, a function, or 'module:function'"
+    )
 
 
 def is_coroutine(check: Check) -> bool:

@@ -94,9 +94,13 @@ class EmailCheck:
             ways = ", ".join(each.value for each in Security)
             raise HandlerError(f"{self!r}: unknown security {security!r}; use one of {ways}") from None
         if not _DOMAIN.match(domain):
-            raise HandlerError(f"{self!r}: {domain!r} is no domain; give one of your own")
+            raise HandlerError(
+                f"{self!r}: {domain!r} is not a valid domain; use a domain that you own, such as 'example.com'"
+            )
         if not mailbox.isascii() or not mailbox.isprintable():
-            raise HandlerError(f"{self!r}: write the mailbox as IMAP does (modified UTF-7): ASCII only")
+            raise HandlerError(
+                f"{self!r}: the mailbox name must be printable ASCII; encode other characters in IMAP's modified UTF-7"
+            )
         require_settle(repr(self), is_fencing=False, settle_s=settle_s)
         require_timeout(repr(self), timeout_s)
         self.settle_s = settle_s
@@ -156,7 +160,7 @@ class EmailCheck:
             except (OSError, imaplib.IMAP4.error, ValueError) as error:
                 if deadline.is_over or isinstance(error, TimeoutError):
                     return CheckResult(Answer.UNKNOWN, f"{where} did not answer within {self._timeout_s:g} s")
-                return unknown(f"{where} could not be asked", error, [password])
+                return unknown(f"{where} could not be searched", error, [password])
             if deadline.is_over:
                 return CheckResult(Answer.UNKNOWN, f"{where} did not answer within {self._timeout_s:g} s")
         if is_there:
@@ -179,7 +183,9 @@ class EmailCheck:
             if any(_message_id(imap, uid) == wanted for uid in uids[:HITS_MAX]):
                 return True
             if len(uids) > HITS_MAX:
-                raise imaplib.IMAP4.error(f"{len(uids)} mails contain {wanted}, the first {HITS_MAX} are others")
+                raise imaplib.IMAP4.error(
+                    f"the search for {wanted} found {len(uids)} messages, and none of the first {HITS_MAX} has that Message-ID"
+                )
             return False
         finally:
             with suppress(OSError, imaplib.IMAP4.error):
@@ -197,7 +203,7 @@ def _require(answer: tuple[str, list[bytes | None]]) -> list[bytes | None]:
     """What came with an OK; raises imaplib's error for anything else, which it does itself for "BAD" only."""
     status, data = answer
     if status != "OK":
-        raise imaplib.IMAP4.error(f"the server said {status}: {data!r}")
+        raise imaplib.IMAP4.error(f"the server returned {status}: {data!r}")
     return data
 
 

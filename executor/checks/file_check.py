@@ -52,12 +52,12 @@ class FileCheck:
         template = Path(path)
         if not template.is_absolute():
             raise HandlerError(
-                f"checks.file({str(path)!r}): give an absolute path; a relative one is another file elsewhere"
+                f"checks.file({str(path)!r}): use an absolute path, so that every worker refers to the same file"
             )
         if "{key}" not in template.name or "{key}" in str(template.parent):
             raise HandlerError(
-                f"checks.file({str(path)!r}): the file's own name, and only it, needs {{key}}: a name shared by "
-                "tasks would take one for another"
+                f"checks.file({str(path)!r}): the file name must contain {{key}}, so that each task has its own file, "
+                "and the directory must not contain it"
             )
         self._template = template
         self._scope = require_scope(scope)
@@ -112,7 +112,7 @@ class FileCheck:
         """
         final = self.path(context)
         if final.exists():
-            raise AlreadyMarked(f"{final} exists already")
+            raise AlreadyMarked(f"{final} already exists")
         part = _part(final, context.attempt)
         try:
             # An attempt number is given out once, so no other attempt writes here.
@@ -149,7 +149,7 @@ class FileCheck:
         self._put(context, begun)
         if final.exists():
             begun.unlink(missing_ok=True)
-            raise AlreadyMarked(f"{final} exists already")
+            raise AlreadyMarked(f"{final} already exists")
         yield
         try:
             begun.rename(final)
@@ -193,12 +193,13 @@ class FileCheck:
             is_begun = _exists(begun)
             is_done = _exists(final)
         except OSError as error:
-            return unknown(f"{final.parent} cannot be looked into; is it mounted?", error)
+            return unknown(f"the directory {final.parent} cannot be read (check that it exists and is mounted)", error)
         if is_done:
             return CheckResult(Answer.DONE, f"{final} exists")
         if is_begun:
             return CheckResult(
-                Answer.UNKNOWN, f"begun and not ended; if nothing has happened, remove {begun} and let it run again"
+                Answer.UNKNOWN,
+                f"an attempt started but did not finish; if its effect did not happen, delete {begun} and retry the task",
             )
         return CheckResult(Answer.NOT_DONE, f"{final} does not exist")
 
@@ -233,10 +234,10 @@ def _link(part: Path, final: Path) -> None:
         os.link(part, final)
     except FileExistsError:
         if not _is_same(part, final):  # else the answer to the first try was lost on the way, as NFS can do
-            raise AlreadyMarked(f"{final} exists already: another attempt of this task was faster") from None
+            raise AlreadyMarked(f"{final} already exists: another attempt of this task created it first") from None
     except FileNotFoundError:
         if final.exists():  # a later attempt has tidied up behind us
-            raise AlreadyMarked(f"{final} exists already: another attempt of this task was faster") from None
+            raise AlreadyMarked(f"{final} already exists: another attempt of this task created it first") from None
         raise
     _sync_folder(final)
 

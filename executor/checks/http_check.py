@@ -74,11 +74,15 @@ class HttpCheck:
         parts = urlsplit(status_url)
         self._shown = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
         if parts.scheme not in ("http", "https") or not parts.hostname or _PLACE not in status_url:
-            raise HandlerError(f"checks.http({self._shown!r}): give an http or https URL with {_PLACE} in it")
+            raise HandlerError(f"checks.http({self._shown!r}): expected an http or https URL that contains {_PLACE}")
         if "@" in parts.netloc:
-            raise HandlerError(f"checks.http({self._shown!r}): no user and password in the URL; use headers=")
+            raise HandlerError(
+                f"checks.http({self._shown!r}): the URL must not contain credentials; pass them in headers="
+            )
         if set(done) & set(not_done):
-            raise HandlerError(f"{self!r}: a status is both done and not done")
+            raise HandlerError(
+                f"{self!r}: done and not_done must not overlap, but both contain {sorted(set(done) & set(not_done))}"
+            )
         require_settle(repr(self), is_fencing=is_fencing, settle_s=settle_s)
         require_timeout(repr(self), timeout_s)
         self.is_fencing = is_fencing
@@ -149,7 +153,9 @@ class HttpCheck:
     def _judge(self, status: int, body: bytes) -> CheckResult:
         if self._read is not None:
             if len(body) > BODY_BYTES_MAX:
-                return CheckResult(Answer.UNKNOWN, f"{self._shown} answered more than {BODY_BYTES_MAX} bytes")
+                return CheckResult(
+                    Answer.UNKNOWN, f"the response from {self._shown} has more than {BODY_BYTES_MAX} bytes"
+                )
             try:
                 answer, why = read_answer(self._read(status, body))
             except Exception as error:  # a function of the user's

@@ -19,7 +19,8 @@ def require_scope(scope: str) -> str:
     """Returns it; raises HandlerError for one that is not empty and not made of letters, digits, dots and underscores."""
     if scope and not _SCOPE.match(scope):
         raise HandlerError(
-            f"scope {scope!r}: use up to 64 letters, digits, dots and underscores, a letter or digit first"
+            f"scope {scope!r} is invalid; use up to 64 letters, digits, dots and underscores, starting with a "
+            "letter or digit"
         )
     return scope
 

@@ -150,7 +150,7 @@ class SqlCheck:
                 self._prepare(connection)
                 row = _execute(connection, self._text.find(context.key)).fetchone()
         except Exception as error:
-            return unknown(f"the table {self._text.table} could not be asked", error)
+            return unknown(f"the table {self._text.table} could not be queried", error)
         return read_row(row, self._text)
 
 

@@ -22,7 +22,9 @@ class SqlText:
 
     def __init__(self, table: str, scope: str) -> None:
         if not _NAME.match(table):
-            raise HandlerError(f"checks.sql: {table!r} is no plain table name; use letters, digits, underscores")
+            raise HandlerError(
+                f"checks.sql: {table!r} is not a valid table name; use only letters, digits and underscores"
+            )
         self.table = table
         self.scope = require_scope(scope)
         self.create = (
@@ -41,7 +43,7 @@ class SqlText:
 
     def twice(self, context: Context) -> str:
         """For people: why the handler must not go on."""
-        return f"key {context.key} is in {self.table} already: another attempt of this task was faster"
+        return f"key {context.key} is already in {self.table}: another attempt of this task committed first"
 
 
 def is_duplicate(error: BaseException) -> bool:
@@ -59,8 +61,8 @@ def require_transaction(connection: Any) -> None:
     """Raises HandlerError for a connection that commits each statement by itself: there the mark would stand without the effect."""
     if commits_itself(connection):
         raise HandlerError(
-            "mark() needs the handler's own transaction, but this connection commits each statement by itself: "
-            "switch autocommit off, or begin a transaction first"
+            "mark() must run in the handler's transaction, but this connection is in autocommit mode; turn "
+            "autocommit off, or begin a transaction first"
         )
 
 

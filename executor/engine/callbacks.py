@@ -30,4 +30,6 @@ def call_back(callback: Callable[[list[Any]], None] | None, values: list[Any]) -
         try:
             callback(values)
         except Exception:
-            log.exception("a callback raised; what it was given may be lost to it (%d values)", len(values))
+            log.exception(
+                "a callback raised an exception, and may not have processed the %d values that it received", len(values)
+            )

@@ -34,7 +34,7 @@ def _answer(result: bytes | None) -> CheckResult | None:
 def _why(outcome: Outcome, name: str, declared: Handler | None) -> str:
     match outcome.status:
         case Status.DONE:
-            return f"the check of {name!r} gave no answer that can be read"
+            return f"the check of {name!r} returned an answer that cannot be decoded"
         case Status.FAILED:
             kind = (outcome.error or "an error").partition(":")[0]
             return f"the check of {name!r} failed: {kind}"
@@ -44,11 +44,11 @@ def _why(outcome: Outcome, name: str, declared: Handler | None) -> str:
         case Status.CANCELLED:
             return f"the check of {name!r} was cancelled"
         case Status.RETURNED:
-            return f"the check of {name!r} was not asked: the executor gave it back"
+            return f"the check of {name!r} did not run: it was withdrawn from the executor"
         case Status.EXPIRED:
-            return f"the check of {name!r} was not asked in time"
+            return f"the check of {name!r} expired before it could run"
         case Status.UNKNOWN_HANDLER:
-            return f"there is no check of a handler {name!r} here"
+            return f"no check is loaded for handler {name!r}"
         case Status.DIED | Status.LOST:
-            text = outcome.error or f"the process of the check of {name!r} ended"
+            text = outcome.error or f"the process that ran the check of {name!r} exited"
             return text.replace(repr(check_name(name)), f"the check of {name!r}")

@@ -64,9 +64,9 @@ class HandlerTable:
         for task in tasks:
             if task.handler not in handlers:
                 names = ", ".join(sorted(handlers)[:NAMES_SHOWN_MAX])
-                text = f"no handler is named {task.handler!r}; known: {names}"
+                text = f"no handler is named {task.handler!r}; known handlers: {names}"
                 refused.append((task, Status.UNKNOWN_HANDLER, text))
             elif len(task.arguments) > PAYLOAD_BYTES_MAX:
-                text = f"PayloadError: {len(task.arguments)} bytes of arguments, the limit is {PAYLOAD_BYTES_MAX}"
+                text = f"PayloadError: the arguments have {len(task.arguments)} bytes, but the limit is {PAYLOAD_BYTES_MAX}"
                 refused.append((task, Status.FAILED, text))
         return good, refused

@@ -58,10 +58,14 @@ class Intake:
             if wait and self._owner is not threading.current_thread():
                 self._changed.wait_for(lambda: not self.is_open or self.held + len(tasks) <= HELD_TASKS_MAX)
             if not self.is_open:
-                raise ExecutorStopped("tasks were offered to an executor that is not running; start one first")
+                raise ExecutorStopped(
+                    "cannot accept tasks: the executor is not running; call start(), or create a new executor if it has "
+                    "stopped"
+                )
             if self.held + len(tasks) > HELD_TASKS_MAX:
                 raise ExecutorFull(
-                    f"{len(tasks)} tasks offered with {self.held} held, the limit is {HELD_TASKS_MAX}; ask room()"
+                    f"cannot accept {len(tasks)} tasks: the executor already holds {self.held}, and the limit is "
+                    f"{HELD_TASKS_MAX}; use room() to see how many to offer"
                 )
             self._put(tasks)
 
@@ -93,9 +97,9 @@ class Intake:
             return
         with self._changed:
             if not self.is_open:
-                raise ExecutorStopped("this executor has stopped; make a new one")
+                raise ExecutorStopped("this executor has stopped; create a new one")
             if self._commands >= COMMANDS_MAX:
-                raise ExecutorFull(f"{COMMANDS_MAX} commands wait for the executor; ask less often")
+                raise ExecutorFull(f"the executor already has {COMMANDS_MAX} pending commands; call it less often")
             self._commands += 1
             self._inbox.append(command)
             self._wake()
@@ -121,7 +125,7 @@ class Intake:
             with contextlib.suppress(TimeoutError):
                 return result.result(ANSWER_S / LOOKS)
         raise ExecutorError(
-            f"the executor's thread did not answer within {ANSWER_S:g} s; does a callback of it wait for something?"
+            f"the executor thread did not respond within {ANSWER_S:g} s; check whether one of its callbacks is blocking"
         )
 
     def _wake(self) -> None:

@@ -26,7 +26,7 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Progress
 
-WHY_RETIRED = "a task with a lease does not stop in it; only with its process is that sure"
+WHY_RETIRED = "a task with a lease did not stop, and killing its process is the only way to be sure that it has ended"
 
 
 class MessageDispatch:

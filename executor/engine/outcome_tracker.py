@@ -315,13 +315,13 @@ class OutcomeTracker:
             if task is None:
                 continue
             if status is Status.LOST and killed is not None:
-                text = f"{killed.why}: {name} was killed before {task.handler!r} had ended in it; it may have run"
+                text = f"{killed.why}; {name} was killed before {task.handler!r} finished, so the task may have run"
             elif status is Status.LOST:
-                text = f"{name} ended ({how}) before it could say how {task.handler!r} ended in it; it may have run"
+                text = f"{name} ended ({how}) before it reported the outcome of {task.handler!r}; the task may have run"
             elif killed is not None and killed.number == number:
                 text = f"handler {task.handler!r}: {killed.why}; {name} was killed"
             else:
-                text = f"{name} ended ({how}) while {task.handler!r} ran in it"
+                text = f"{name} ended ({how}) while running {task.handler!r}"
             self._report(runner, (), [task.handler])
             if status in _DEATHS:
                 self._scheduler.tally.failed(task.handler)

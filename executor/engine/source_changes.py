@@ -70,7 +70,7 @@ class SourceChanges:
             for handler in declared if self._is_up() else ():
                 handler.promises(default=self._guarantee)
         except HandlerError as error:
-            why = f"the guarantee is '{self._guarantee}' where none is declared, and {error}"
+            why = f"the default guarantee is '{self._guarantee}', but {error}"
             self._versions.failed(source, why)
         else:
             self._versions.loaded(source, declared, now)
@@ -98,7 +98,7 @@ class SourceChanges:
         """Ends what waits for handlers that are gone; a runner that dies returns more of it later."""
         self._swept_s = now
         for task in self._scheduler.backlog.take(self._gone) if self._gone else ():
-            self._outcomes.end(task, Status.UNKNOWN_HANDLER, f"handler {task.handler!r} was withdrawn here")
+            self._outcomes.end(task, Status.UNKNOWN_HANDLER, f"handler {task.handler!r} was unloaded from this node")
 
     def _settle(self, now: float) -> None:
         home = self._versions.for_functions

@@ -151,7 +151,9 @@ class SourceVersions:
         if source == line.coming:
             self._leave(source)
             line.coming = None
-            self._trouble(line, f"version {source.version} is refused, {line.current.version} goes on: {why}")
+            self._trouble(
+                line, f"version {source.version} was rejected, and version {line.current.version} stays in use: {why}"
+            )
         elif source == line.current:
             if line.state is SourceState.LOADING:
                 line.state = SourceState.FAILED
@@ -198,7 +200,7 @@ class SourceVersions:
                 owner = found.setdefault(handler.name, handler).source
                 if owner != line.current and handler.name not in line.doubled:
                     line.doubled.add(handler.name)
-                    why = f"its handler {handler.name!r} is not used, because {owner} has one of that name"
+                    why = f"handler {handler.name!r} is ignored, because {owner} already has a handler with that name"
                     self._trouble(line, why)
         return found
 
@@ -261,7 +263,7 @@ class SourceVersions:
         line.unproven.clear()
         self.failing.pop(name, None)
         why = f"the first {RUNS} runs of {name!r} all failed"
-        self._trouble(line, f"version {refused.version} is taken back, {line.current.version} goes on: {why}")
+        self._trouble(line, f"version {refused.version} was rolled back to version {line.current.version}: {why}")
 
     def _leave(self, source: Source | None) -> None:
         if source is not None:

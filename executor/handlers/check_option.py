@@ -27,7 +27,7 @@ def read_check(
     if given is None:
         if settle_s is not None or parsed is not CheckWhen.RECOVERY:
             option = "settle_s" if settle_s is not None else "check_when"
-            raise HandlerError(f"handler {name!r}: {option} belongs to a check, and it has none: give check=")
+            raise HandlerError(f"handler {name!r}: {option} requires a check; add check=, or remove {option}")
         return None, None
     from quorate.executor.checks.answer import require_settle
     from quorate.executor.checks.callback_check import as_check, is_coroutine

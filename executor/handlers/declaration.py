@@ -69,19 +69,23 @@ class Handler:
 
     def __post_init__(self) -> None:
         if not self.name or len(self.name.removeprefix(CHECK_OF)) > NAME_CHARS_MAX:
-            raise HandlerError(f"handler name {self.name!r}: give it 1 to {NAME_CHARS_MAX} characters")
+            raise HandlerError(f"handler name {self.name!r} must have 1 to {NAME_CHARS_MAX} characters")
         require_check(self.name, self.guarantee, has_check=self.check is not None)
         if self.check is not None:
             require_check_timeout(self.name, self.check.timeout_s)
         if self.timeout_s is not None and not (math.isfinite(self.timeout_s) and self.timeout_s > 0):
-            raise HandlerError(f"handler {self.name!r}: timeout_s is {self.timeout_s}; give seconds above 0")
+            raise HandlerError(
+                f"handler {self.name!r}: timeout_s is {self.timeout_s}; expected a positive number of seconds"
+            )
         if self.retry is not None and not isinstance(self.retry, Retry):
-            raise HandlerError(f"handler {self.name!r}: retry is {self.retry!r}; give a Retry, or None for one attempt")
+            raise HandlerError(
+                f"handler {self.name!r}: retry is {self.retry!r}; expected a Retry, or None to disable retries"
+            )
         if self.threads and self.isolate:
-            raise HandlerError(f"handler {self.name!r}: threads=True and isolate=True exclude one another; choose one")
+            raise HandlerError(f"handler {self.name!r}: threads=True and isolate=True cannot be combined; choose one")
         for option, count in (("max_running", self.max_running), ("recycle_after", self.recycle_after)):
             if count is not None and (type(count) is not int or count < 1):
-                raise HandlerError(f"handler {self.name!r}: {option} is {count!r}; give a whole number from 1")
+                raise HandlerError(f"handler {self.name!r}: {option} is {count!r}; expected a positive integer")
 
     def promises(self, *, default: Guarantee = Guarantee.AT_LEAST_ONCE, wanted: Guarantee | None = None) -> Guarantee:
         """Determine the guarantee that applies to a task of this handler.
@@ -100,8 +104,8 @@ class Handler:
         own = self.guarantee or default
         if wanted is not None and wanted is not own and own is not Guarantee.AT_LEAST_ONCE:
             raise HandlerError(
-                f"handler {self.name!r} is {own}, so a task of it cannot be {wanted}; only tasks of at-least-once handlers may ask for "
-                "another guarantee"
+                f"handler {self.name!r} is {own}, so a task of it cannot be {wanted}; only tasks of at-least-once "
+                "handlers can request another guarantee"
             )
         promised = wanted or own
         if promised is Guarantee.EXACTLY_ONCE:
@@ -145,7 +149,7 @@ class Handler:
         try:
             return from_fields(Handler, fields)
         except (TypeError, ValueError):
-            raise HandlerError(f"a worker declared a handler that makes no sense: {fields!r:.500}") from None
+            raise HandlerError(f"a worker sent an invalid handler declaration: {fields!r:.500}") from None
 
 
 def parse_lane(name: str, lane: str) -> Lane:

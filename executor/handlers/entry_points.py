@@ -24,7 +24,9 @@ def entry_points(names: Sequence[str]) -> list[Source]:
     for name in names:
         if name not in found:
             known = ", ".join(sorted(found)) or "none"
-            raise HandlerLoadError(f"no installed package has an entry point {name!r} in {GROUP}; there are: {known}")
+            raise HandlerLoadError(
+                f"no installed package has an entry point {name!r} in {GROUP}; available entry points: {known}"
+            )
     return [
         Source(
             name=ENTRY_POINT + name,

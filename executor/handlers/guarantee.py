@@ -81,7 +81,7 @@ class CheckTerms:
         try:
             return from_fields(CheckTerms, fields)
         except (TypeError, ValueError):
-            raise HandlerError(f"a worker declared a check that makes no sense: {fields!r:.500}") from None
+            raise HandlerError(f"a worker sent an invalid check declaration: {fields!r:.500}") from None
 
 
 def check_name(handler: str) -> str:
@@ -109,7 +109,8 @@ def parse_check_when(name: str, when: str) -> CheckWhen:
         return CheckWhen(when)
     except ValueError:
         raise HandlerError(
-            f"handler {name!r}: check_when is {when!r}; use 'recovery' (before every run but the first undisturbed one) or 'always'"
+            f"handler {name!r}: check_when is {when!r}; use 'recovery' (check only if an earlier attempt may have "
+            "run) or 'always'"
         ) from None
 
 
@@ -117,18 +118,19 @@ def require_check(name: str, guarantee: Guarantee | None, *, has_check: bool) ->
     """Raises HandlerError unless handler `name` has a check just where one is asked."""
     if guarantee is Guarantee.EXACTLY_ONCE and not has_check:
         raise HandlerError(
-            f"handler {name!r}: guarantee 'exactly-once' needs a check that says, after a crash, whether a task had its effect: write "
-            "@handler(guarantee='exactly-once', check=checks.sql(connect)), or checks.file, checks.http, checks.email, or a function "
-            "with the handler's parameters that returns True (done), False (not done) or None (cannot tell); see docs/use/checks.md"
+            f"handler {name!r}: guarantee 'exactly-once' needs a check that reports, after a crash, whether the "
+            "task's effect happened; write @handler(guarantee='exactly-once', check=checks.sql(connect)), or use "
+            "checks.file, checks.http, checks.email, or a function with the handler's parameters that returns "
+            "True (done), False (not done) or None (unknown); see docs/use/checks.md"
         )
     if guarantee is Guarantee.AT_MOST_ONCE and has_check:
         raise HandlerError(
-            f"handler {name!r}: guarantee 'at-most-once' never runs a task again, so its check would never be asked: leave out check=, or "
-            "write guarantee='exactly-once'"
+            f"handler {name!r}: guarantee 'at-most-once' never runs a task again, so its check would never be "
+            "called; remove check=, or use guarantee='exactly-once'"
         )
 
 
 def require_check_timeout(name: str, timeout_s: float) -> None:
     """Raises HandlerError unless it is a finite time above 0."""
     if isinstance(timeout_s, bool) or not (math.isfinite(timeout_s) and timeout_s > 0):
-        raise HandlerError(f"handler {name!r}: check_timeout_s is {timeout_s!r}; give seconds above 0")
+        raise HandlerError(f"handler {name!r}: check_timeout_s is {timeout_s!r}; expected a positive number of seconds")

@@ -117,9 +117,10 @@ def stop_hooks() -> Sequence[Callable[[], Any]]:
 
 def _add(hooks: dict[str, Any], decorator: str, function: Callable[..., Any]) -> None:
     if not callable(function):
-        raise HandlerError(f"@{decorator} was put on {function!r}, which cannot be called")
+        raise HandlerError(f"@{decorator} must decorate a function, but {function!r} cannot be called")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise HandlerError(
-            f"@{decorator} was put on the generator {qualified_name(function)}, whose body would never run; use a function without yield"
+            f"@{decorator} cannot decorate the generator {qualified_name(function)}, because its body would never "
+            "run; use a function without yield"
         )
     hooks[qualified_name(function)] = function

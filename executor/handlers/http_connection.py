@@ -113,15 +113,15 @@ class _Connection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
-            self._fail(NoHttpAnswer(f"what came is no HTTP: {error}"))
+            self._fail(NoHttpAnswer(f"the response is not valid HTTP: {error}"))
 
     def connection_lost(self, error: Exception | None) -> None:
         if error is None and self._ends_with_connection:
             self._answer()
         elif self._status:
-            self._fail(NoHttpAnswer("it hung up amid its answer"))
+            self._fail(NoHttpAnswer("the server closed the connection in the middle of its response"))
         else:
-            self._fail(_HungUp("it hung up" if error is None else str(error)))
+            self._fail(_HungUp("the server closed the connection" if error is None else str(error)))
 
     # What the parser says.
 

@@ -95,11 +95,11 @@ def _read_options(text: str) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for name, value in parse_qsl(text, keep_blank_values=True):
         if name not in _OPTIONS:
-            raise HandlerError(f"there is no option {name!r}; behind the # may stand {' and '.join(_OPTIONS)}")
+            raise HandlerError(f"unknown option {name!r}; the options after # are {' and '.join(_OPTIONS)}")
         try:
             found[name] = _OPTIONS[name](value)
         except ValueError:
-            raise HandlerError(f"{name} is {value!r}: give a number") from None
+            raise HandlerError(f"{name} is {value!r}; expected a number") from None
     return found
 
 
@@ -109,9 +109,9 @@ class HttpService:
     def __init__(self, name: str, url: str, authorization: str | None = None, *, timeout_s: float = TIMEOUT_S) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise HandlerError("give NAME=URL, with an http or https URL")
+            raise HandlerError("expected NAME=URL, with an http or https URL")
         if "@" in parts.netloc:
-            raise HandlerError(f"no user and password in the URL; set {_SETTING}{name.upper()}")
+            raise HandlerError(f"the URL must not contain credentials; set {_SETTING}{name.upper()} instead")
         self._shown = f"{parts.scheme}://{parts.netloc}{parts.path}"
         tls = ssl.create_default_context() if parts.scheme == "https" else None
         port = parts.port or (80 if tls is None else 443)
@@ -128,7 +128,8 @@ class HttpService:
             head.append(f"Authorization: {authorization}")
         if not all(line.isascii() and line.isprintable() for line in head) or head[0].count(" ") != 2:
             raise HandlerError(
-                "URL and authorization are sent as they are: in ASCII, with %20 for a blank, and xn--.. for other letters of a host"
+                "the URL and the authorization value must be printable ASCII; in the URL, write a space as %20 and "
+                "an international host name in Punycode (xn--...)"
             )
         self._head = "\r\n".join(head)
 
@@ -150,7 +151,7 @@ class HttpService:
         if 200 <= status < 300:
             if len(answer) > BODY_BYTES_MAX:
                 raise ServiceRefused(
-                    f"{self._shown} did it ({status}), but its answer has more than {BODY_BYTES_MAX} bytes"
+                    f"{self._shown} succeeded with status {status}, but its response has more than {BODY_BYTES_MAX} bytes"
                 )
             return _decoded(headers.get("content-type", ""), answer)
         text = answer[:TEXT_CHARS_MAX].decode("utf-8", "replace").strip()
@@ -162,7 +163,11 @@ class HttpService:
         if status in _PASSES or status >= 500:
             raise ServiceFailed(said)
         if 300 <= status < 400:
-            said = f"{self._shown} answered {status} and points to {headers.get('location', 'nowhere')}: give that URL"
+            said = (
+                f"{self._shown} answered {status} with a redirect to "
+                f"{headers.get('location', 'an unspecified location')}; redirects are not followed, so configure that "
+                "URL instead"
+            )
         raise ServiceRefused(said)
 
 
@@ -182,12 +187,12 @@ def seconds_of(retry_after: str, now_s: float) -> float | None:
 
 def _encoded(args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
     if args and kwargs:
-        raise ServiceRefused("a service takes arguments by name or by position, not both")
+        raise ServiceRefused("an HTTP service takes either keyword arguments or positional arguments, not both")
     value = kwargs if kwargs or not args else args[0] if len(args) == 1 else args
     try:
         return json.dumps(value, default=_plain, allow_nan=False).encode()
     except (TypeError, ValueError) as error:
-        raise ServiceRefused(f"the arguments cannot be written as JSON: {error}") from None
+        raise ServiceRefused(f"the arguments cannot be encoded as JSON: {error}") from None
 
 
 def _plain(value: object) -> str:
@@ -195,7 +200,7 @@ def _plain(value: object) -> str:
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
         return str(value)
-    raise TypeError(f"{type(value).__name__} is no JSON; send bytes as base64 text")
+    raise TypeError(f"{type(value).__name__} is not JSON serializable; send bytes as base64 text")
 
 
 def _decoded(content_type: str, answer: bytes) -> Any:

@@ -141,11 +141,11 @@ def handler(
 
     def declare(target: F) -> F:
         if not callable(target):
-            raise HandlerError(f"@handler was put on {target!r}, which cannot be called")
+            raise HandlerError(f"@handler must decorate a function, but {target!r} cannot be called")
         chosen = name if name is not None else str(getattr(target, "__name__", ""))
         if chosen.startswith(CHECK_OF):
             raise HandlerError(
-                f"handler {chosen!r}: names that begin with {CHECK_OF!r} are those of checks; choose another"
+                f"handler {chosen!r}: names that start with {CHECK_OF!r} are reserved for checks; choose another name"
             )
         signature = inspect.signature(target)
         asked, terms = read_check(chosen, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s)

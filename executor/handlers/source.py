@@ -109,7 +109,7 @@ class Source:
         try:
             return from_fields(Source, fields)
         except (TypeError, ValueError):
-            raise FrameError(f"this is no source of handlers: {fields!r:.500}") from None
+            raise FrameError(f"invalid description of a handler source: {fields!r:.500}") from None
 
 
 PLAIN = Source(name="modules")  # Python and no module at all: for functions that are submitted

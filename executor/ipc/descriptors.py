@@ -19,7 +19,8 @@ def send(connection: socket.socket, message: Sequence[object], fds: Sequence[int
     data: bytes = msgpack.packb(message)
     if len(data) > DATAGRAM_BYTES_MAX:
         raise FrameError(
-            f"{len(data)} bytes for the fork server, the limit is {DATAGRAM_BYTES_MAX}; name fewer modules"
+            f"the request to the fork server has {len(data)} bytes, but the limit is {DATAGRAM_BYTES_MAX}; list "
+            "fewer modules"
         )
     ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", fds))] if fds else []
     connection.sendmsg([data], ancillary)

@@ -60,7 +60,7 @@ class FrameReader:
             return 0
         length: int = _LENGTH.unpack_from(data, start)[0]
         if length > FRAME_BYTES_MAX:
-            raise FrameError(f"a frame announces {length} bytes, the limit is {FRAME_BYTES_MAX}")
+            raise FrameError(f"a frame header declares {length} bytes, but the limit is {FRAME_BYTES_MAX}")
         return length
 
 
@@ -70,5 +70,5 @@ def _unpack(body: bytes) -> Message:
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise FrameError(f"a frame of {len(body)} bytes cannot be decoded: {error!r}") from None
     if not isinstance(message, list) or not message or not isinstance(message[0], str):
-        raise FrameError("a frame holds no message: a list that starts with its kind was expected")
+        raise FrameError("a frame contains no message: expected a list that starts with the message type")
     return message

@@ -43,4 +43,4 @@ def read_request(request: object, fds: list[int]) -> WorkerSpec:
                 slots_fd=table,
                 log=LogForm(str(log)) if log else None,
             )
-    raise FrameError(f"the fork server was asked for something that it does not know: {request!r} with {len(fds)} fds")
+    raise FrameError(f"the fork server received an unknown request: {request!r} with {len(fds)} file descriptors")

@@ -124,7 +124,7 @@ class Classifier:
         """The cut-off has moved: by the law as it stands, without hysteresis."""
         if not self.is_settled or self.is_long == self.is_long_under(cutoff_s):
             return False
-        self._turn(not self.is_long, f"{self._p95(cutoff_s)}, the cut-off moved")
+        self._turn(not self.is_long, f"the cutoff changed: {self._p95(cutoff_s)}")
         return True
 
     def is_long_under(self, cutoff_s: float) -> bool:
@@ -176,7 +176,7 @@ class Classifier:
             if early != self.is_long:
                 self.is_long = early
                 what = f"{OPEN_OVERRUNS} runs took more than {2000 * cutoff_s:g} ms" if many else self._p95(cutoff_s)
-                self.why = f"so far: {what}"
+                self.why = f"provisional: {what}"
 
     def _judge_overruns(self, cutoff_s: float) -> bool:
         """To long at once, if there is cause. No need to ask for p95 as well: it cannot rise above without these."""
@@ -234,7 +234,7 @@ class Classifier:
         if self._contrary >= WINDOWS and self.is_resource_settled and not self._is_async:
             self.resource = seen
             self._contrary = 0
-            self.why = f"{WINDOWS} windows of {WINDOW_S:g} s agree: {_costs(cpu_s, blocked_s)}"
+            self.why = f"consistent over {WINDOWS} windows of {WINDOW_S:g} s: {_costs(cpu_s, blocked_s)}"
 
     def _see_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
         for place, sample in enumerate(samples):
@@ -253,14 +253,17 @@ class Classifier:
                 self._slow_steps.append(self._ordinal - len(samples) + place + 1)
         if len(self._slow_steps) == SLOW_STEPS and self._ordinal - self._slow_steps[0] < SLOW_STEPS_AMONG:
             self.leaves_loop = True
-            self.why = f"two of its steps between awaits took more than {STEP_S * 1000:g} ms: out of the event loop"
+            self.why = f"moved out of the event loop: it blocked the loop twice for more than {STEP_S * 1000:g} ms"
 
     def _see_quick_runs(self, samples: Sequence[Sample]) -> None:
         """Outside of the loop steps are not measured; none took longer than its run computed."""
         for sample in samples:
             self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= STEP_S else 0
         if self._quick_runs >= self._quick_runs_wanted:
-            self.why = f"{self._quick_runs} runs in a row computed for less than {STEP_S * 1000:g} ms: back into the event loop"
+            self.why = (
+                f"moved back into the event loop: {self._quick_runs} consecutive runs used less than "
+                f"{STEP_S * 1000:g} ms of CPU time"
+            )
             self.leaves_loop = False
             self._slow_steps.clear()
             self._quick_runs, self._quick_runs_wanted = 0, 2 * self._quick_runs_wanted
@@ -270,7 +273,7 @@ class Classifier:
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
         runs = round(statistics.weight)
-        cutoff = f"the cut-off is {cutoff_s * 1000:g} ms, {runs} run{'s' if runs != 1 else ''}"
+        cutoff = f"cutoff {cutoff_s * 1000:g} ms, {runs} run{'s' if runs != 1 else ''}"
         if p95_s > 2 * cutoff_s:
             return f"p95 > {2000 * cutoff_s:g} ms, {cutoff}"
         if p95_s > cutoff_s:
@@ -282,4 +285,4 @@ class Classifier:
 
 
 def _costs(cpu_s: float, blocked_s: float) -> str:
-    return f"{cpu_s * 1000:.3g} ms on a core and {blocked_s * 1000:.3g} ms blocked in the mean"
+    return f"mean CPU time {cpu_s * 1000:.3g} ms, mean blocked time {blocked_s * 1000:.3g} ms"

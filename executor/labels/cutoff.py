@@ -76,7 +76,7 @@ def next_cutoff(loads: Sequence[Load], cutoff_s: float, slots: int) -> tuple[flo
         back = _towards(step, CUTOFFS_S.index(CUTOFF_FIRST_S))
         if back == step or slowdown(loads, back, slots) >= SLOWDOWN_MIN:
             return None
-        return CUTOFFS_S[back], f"tasks hardly wait: mean slowdown {now:.3f}"
+        return CUTOFFS_S[back], f"tasks spend little time in the queue: mean slowdown {now:.3f}"
     has_long = any(load.is_long[step] for load in loads)
     found = [
         slowdown(loads, other, slots) if not has_long or any(load.is_long[other] for load in loads) else math.inf

@@ -214,8 +214,8 @@ class Labels:
         peer = self._peers.get((handler, kind))
         if row is None or (row.classifier.statistics.is_empty and peer is not None):
             if peer is not None:
-                return replace(peer, lane=lane, why=f"told: {peer.why}", samples=0)
-            why = "nothing is known of it"
+                return replace(peer, lane=lane, why=f"learned from the cluster: {peer.why}", samples=0)
+            why = "nothing measured yet"
             return Label(handler=handler, kind=kind, lane=lane, why=why, mean_s=0.0, p95_s=0.0, cpu_s=0.0, samples=0)
         statistics = row.classifier.statistics
         declared = self._handlers.get(handler)
@@ -240,7 +240,7 @@ class Labels:
                 continue
             row.shown = shown
             changes.append(self._label(handler, kind))
-            self._log.note(now, _subject(handler, kind), f"to {shown[0]}, {shown[1]}", row.classifier.why)
+            self._log.note(now, _subject(handler, kind), f"assign to {shown[0]}, {shown[1]}", row.classifier.why)
         return changes
 
     def _warn(self, key: HandlerKind, row: LabelRow, now: float) -> None:
@@ -251,8 +251,8 @@ class Labels:
         learnt = self._learnt_lane(*key, is_async=declared.is_async)
         if learnt is not declared.lane:
             row.is_warned = True
-            why = f"it behaves like {learnt}: {row.classifier.why}"
-            self._log.note(now, _subject(*key), f"stays {declared.lane}, as declared", why)
+            why = f"measurements suggest {learnt}: {row.classifier.why}"
+            self._log.note(now, _subject(*key), f"keep the declared lane {declared.lane}", why)
 
     # The relative law.
 
@@ -275,7 +275,7 @@ class Labels:
             return
         before_s = self._cutoffs[resource]
         self._cutoffs[resource], why = move
-        decision = f"cut-off {before_s * 1000:g} -> {self._cutoffs[resource] * 1000:g} ms"
+        decision = f"cutoff {before_s * 1000:g} -> {self._cutoffs[resource] * 1000:g} ms"
         self._log.note(now, f"resource {resource}", decision, why)
         for row in self._rows.values():
             if row.classifier.resource is resource:

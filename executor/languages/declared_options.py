@@ -40,7 +40,7 @@ def _terms(name: str, options: Mapping[str, object]) -> CheckTerms:
     settle_s = _seconds(options, "settle_s")
     if settle_s is None or is_fencing:
         settle_s = 0.0 if is_fencing else SETTLE_S
-    require_settle(f"handler {name!r}: its check", is_fencing=is_fencing, settle_s=settle_s)
+    require_settle(f"the check of handler {name!r}", is_fencing=is_fencing, settle_s=settle_s)
     return CheckTerms(
         when=parse_check_when(name, _text(options, "check_when") or "recovery"),
         is_fencing=is_fencing,
@@ -50,17 +50,17 @@ def _terms(name: str, options: Mapping[str, object]) -> CheckTerms:
 
 
 def _text(options: Mapping[str, object], option: str) -> str | None:
-    value: str | None = _value(options, option, (str,), "a text")
+    value: str | None = _value(options, option, (str,), "a string")
     return value
 
 
 def _seconds(options: Mapping[str, object], option: str) -> float | None:
-    value = _value(options, option, (int, float), "seconds")
+    value = _value(options, option, (int, float), "a number of seconds")
     return None if value is None else float(value)
 
 
 def _count(options: Mapping[str, object], option: str) -> int | None:
-    value: int | None = _value(options, option, (int,), "a whole number")
+    value: int | None = _value(options, option, (int,), "an integer")
     return value
 
 
@@ -68,4 +68,4 @@ def _value(options: Mapping[str, object], option: str, types: tuple[type, ...], 
     value = options.get(option)
     if value is None or type(value) in types:
         return value
-    raise HandlerError(f"handler {options.get('name')!r}: {option} is {value!r}; give {wanted}")
+    raise HandlerError(f"handler {options.get('name')!r}: {option} is {value!r}; expected {wanted}")

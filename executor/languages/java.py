@@ -47,7 +47,7 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
             name = declaration.name
             if name in found:
                 raise HandlerLoadError(
-                    f"two Java handlers are named {name!r}, one of them in {path}; give one another name with @Options(name = ..)"
+                    f"two Java handlers are named {name!r}, one of them in {path}; rename one with @Options(name = ...)"
                 )
             found[name] = RegisteredHandler(
                 declaration=declaration,
@@ -67,7 +67,9 @@ def _start(options: Sequence[str]) -> Any:
         import jpype
         import jpype.config
     except ImportError:
-        raise HandlerLoadError("jars need the package JPype1: pip install 'quorate[java]'") from None
+        raise HandlerLoadError(
+            "Java handlers need the JPype1 package; run `pip install JPype1`, or install Quorate with its `java` extra"
+        ) from None
     heap = () if any(option.startswith("-Xmx") for option in options) else (HEAP,)
     collector = () if any(option.endswith("GC") for option in options) else ("-XX:+UseSerialGC",)
     try:
@@ -92,7 +94,7 @@ def _start(options: Sequence[str]) -> Any:
 def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
     """Each handler of the jar, with how it is called."""
     if not Path(path).is_file():
-        raise HandlerLoadError(f"there is no jar {path}")
+        raise HandlerLoadError(f"the jar {path} does not exist")
     try:
         jar = jpype.JClass("io.quorate.runner.Jar")(path)
         declared = [read_options(options) for options in decode_value(bytes(jar.declared()))]
@@ -135,7 +137,7 @@ class JavaThreads:
             thread.task = task
             thread.run = number = thread.run + 1
             if task.is_cancelled():  # before there was a run to interrupt
-                raise ForeignError("told to stop before it began")
+                raise ForeignError("the task was interrupted before the handler started")
             fields = task.fields
             answer = thread.call(call, number, arguments, fields[1], fields[2], fields[5], is_check, task.trace)
             return None if answer is None else _result(bytes(answer))

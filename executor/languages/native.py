@@ -34,7 +34,9 @@ def load_libraries(paths: Sequence[str]) -> Mapping[str, RegisteredHandler]:
     try:
         from cffi import FFI
     except ImportError:
-        raise HandlerLoadError("C libraries need the package cffi: pip install 'quorate[native]'") from None
+        raise HandlerLoadError(
+            "C handlers need the cffi package; run `pip install cffi`, or install Quorate with its `native` extra"
+        ) from None
     ffi = FFI()
     ffi.cdef(re.split(r"/\* cdef: .* here \*/", HEADER.read_text(encoding="utf-8"))[1])
     found: dict[str, RegisteredHandler] = {}
@@ -42,7 +44,9 @@ def load_libraries(paths: Sequence[str]) -> Mapping[str, RegisteredHandler]:
         library = Library(ffi, path)
         for declaration in library.handlers():
             if declaration.name in found:
-                raise HandlerLoadError(f"two C handlers are named {declaration.name!r}, one of them in {path}")
+                raise HandlerLoadError(
+                    f"two C handlers are named {declaration.name!r}, one of them in {path}; rename one"
+                )
             found[declaration.name] = library.registered(declaration)
     return found
 
@@ -61,10 +65,10 @@ class Library:
                 self._library.quorate_free,
             )
         except (OSError, AttributeError) as error:
-            raise HandlerLoadError(f"{path} is no library of handlers, see quorate.h: {error}") from None
+            raise HandlerLoadError(f"{path} cannot be loaded as a handler library (see quorate.h): {error}") from None
         if not ABI_LEAST <= abi <= ABI:
             raise HandlerLoadError(
-                f"{path} was built with a quorate.h of version {abi}, here it is {ABI}: build it again"
+                f"{path} was built with version {abi} of quorate.h, but this node uses version {ABI}; rebuild the library"
             )
         self._context = ffi.new("quorate_context *")
         self._task: ForeignTask | None = None  # at hand
@@ -112,7 +116,7 @@ class Library:
                 check = self._checking(name, self._library.quorate_check)
             except AttributeError:
                 raise HandlerLoadError(
-                    f"{self._path}: handler {declaration.name!r} has a check, but there is no quorate_check"
+                    f"{self._path}: handler {declaration.name!r} sets has_check, but the library does not define quorate_check"
                 ) from None
         return RegisteredHandler(
             declaration=declaration,
@@ -160,7 +164,7 @@ class Library:
             self._trace = task.trace
             context.trace = self._trace_text = self._ffi.new("char[]", self._trace.encode())
         if task.is_cancelled():  # before there was a flag to be seen
-            raise ForeignError("told to stop before it began")
+            raise ForeignError("the task was interrupted before the handler started")
 
     def _interrupt(self, ident: int) -> None:
         self._context.is_cancelled = 1

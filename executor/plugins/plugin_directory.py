@@ -67,7 +67,9 @@ class PluginDirectory:
     def load_all(self) -> None:
         """What is there now: before the executor starts, so that it is up with them. Raises PluginRefused if there is no such directory."""
         if not self._directory.is_dir():
-            raise PluginRefused(f"there is no plugin directory {self._directory}: create it, or name none")
+            raise PluginRefused(
+                f"the plugin directory {self._directory} does not exist; create it, or remove the setting"
+            )
         self._before = self._look()
         for name, found in self._before.items():
             self._take(name, found)
@@ -87,7 +89,7 @@ class PluginDirectory:
                     self._follow()
                 # A file that went while it was looked at, perhaps; the next look tells.
                 except OSError as error:
-                    log.warning("plugins in %s cannot be looked at: %s", self._directory, error)
+                    log.warning("cannot scan the plugin directory %s: %s", self._directory, error)
         except ExecutorStopped:
             pass
         except BaseException as error:
@@ -123,7 +125,7 @@ class PluginDirectory:
                 source = self._store.take(path)
         except (PluginRefused, OSError, ValueError, ConfigError) as refused:
             self.refused[name] = str(refused)
-            log.error("plugin %s is not loaded: %s", name, refused)
+            log.error("plugin %s was not loaded: %s", name, refused)
         else:
             self.refused.pop(name, None)
             self._load(source)

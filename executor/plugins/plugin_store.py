@@ -53,7 +53,7 @@ class PluginStore:
         """The plugin as it is now, as a source. Raises PluginRefused."""
         name = name_of(plugin)
         if not name.isidentifier():
-            raise PluginRefused(f"{plugin.name!r} cannot be a plugin: name it as Python names a module")
+            raise PluginRefused(f"{plugin.name!r} is not a valid plugin name; use a valid Python module name")
         self._folder.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=".taking-", dir=self._folder) as temporary:
             home = Path(temporary) / "home"
@@ -93,7 +93,7 @@ class PluginStore:
         fetched = _pip("wheel", f"--wheel-dir={wheels}", *links, *needed)
         installed = _pip("install", "--no-index", f"--target={home / 'packages'}", *links, *needed)
         if installed is not None:
-            raise PluginRefused(f"what {plugin.name} needs cannot be installed: {fetched or installed}")
+            raise PluginRefused(f"the dependencies of {plugin.name} cannot be installed: {fetched or installed}")
 
 
 def _copy(plugin: Path, name: str, code: Path) -> None:
@@ -105,7 +105,7 @@ def _copy(plugin: Path, name: str, code: Path) -> None:
         try:
             with zipfile.ZipFile(plugin) as packed:
                 if sum(each.file_size for each in packed.infolist()) > UNPACKED_BYTES_MAX:
-                    raise PluginRefused(f"{plugin.name} has more than {UNPACKED_BYTES_MAX >> 30} GB unpacked")
+                    raise PluginRefused(f"{plugin.name} is larger than {UNPACKED_BYTES_MAX >> 30} GB when unpacked")
                 packed.extractall(code)
         except (zipfile.BadZipFile, RuntimeError, NotImplementedError) as error:
             raise PluginRefused(f"{plugin.name} cannot be unpacked: {error}") from error
@@ -128,7 +128,7 @@ def _modules(code: Path, name: str) -> tuple[str, ...]:
     if points.has_section(ENTRY_POINTS):
         return tuple(value.partition(":")[0].strip() for value in points[ENTRY_POINTS].values())
     if not any((code / each).exists() for each in (name, f"{name}.py")):
-        raise PluginRefused(f"it has neither a package {name!r} nor a module {name}.py at its top")
+        raise PluginRefused(f"the plugin has neither a package {name!r} nor a module {name}.py at its top level")
     return (name,)
 
 

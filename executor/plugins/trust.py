@@ -22,13 +22,14 @@ def check_owner(plugin: Path, directory: Path) -> None:
     for path in (directory, *_below(plugin)):
         found = path.lstat()
         if stat.S_ISLNK(found.st_mode):
-            raise PluginRefused(f"{path} is a link: put the file itself there")
+            raise PluginRefused(f"{path} is a symbolic link; replace it with the file itself")
         if found.st_uid not in (0, os.geteuid()):
             raise PluginRefused(
-                f"{path} belongs to user {found.st_uid}, and the node runs as {os.geteuid()}: chown it to the node's user or root"
+                f"{path} belongs to user {found.st_uid}, but the node runs as user {os.geteuid()}; chown it to the "
+                "node's user or root"
             )
         if found.st_mode & stat.S_IWOTH:
-            raise PluginRefused(f"{path} may be written by everybody: chmod o-w {path}")
+            raise PluginRefused(f"{path} is world-writable; run chmod o-w {path}")
 
 
 def _below(path: Path) -> Iterator[Path]:
@@ -48,19 +49,23 @@ def signed_copy(plugin: Path, key: Path, folder: Path) -> Path:
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
     if plugin.is_dir():
-        raise PluginRefused(f"{plugin} is a folder, and only files can be signed: pack it as zip or wheel")
+        raise PluginRefused(
+            f"{plugin} is a directory, but only files can be signed; package it as a zip file or a wheel"
+        )
     signature = plugin.with_name(plugin.name + SIGNATURE)
     try:
         public = load_pem_public_key(key.read_bytes())
         signed, content = signature.read_bytes(), plugin.read_bytes()
     except (OSError, ValueError) as error:
-        raise PluginRefused(f"{plugin} cannot be checked: {error}") from error
+        raise PluginRefused(f"the signature of {plugin} cannot be verified: {error}") from error
     if not isinstance(public, Ed25519PublicKey):
-        raise PluginRefused(f"{key} is no Ed25519 public key")
+        raise PluginRefused(f"{key} is not an Ed25519 public key")
     try:
         public.verify(signed, content)
     except InvalidSignature:
-        raise PluginRefused(f"{signature} does not fit {plugin.name} and {key}: sign it anew") from None
+        raise PluginRefused(
+            f"{signature} is not a valid signature of {plugin.name} for the key {key}; sign the plugin again"
+        ) from None
     copy = folder / plugin.name
     copy.write_bytes(content)
     return copy

@@ -142,7 +142,11 @@ class Sizing:
         ):
             self._shrunk_s = now
             fewer = max(1, self._width // 10) if self._one_by_one else 1
-            return [self._set(self._width - fewer, f"more than half idle for {now - self._idle_since_s:.0f} s")]
+            return [
+                self._set(
+                    self._width - fewer, f"more than half of the slots were idle for {now - self._idle_since_s:.0f} s"
+                )
+            ]
         return []
 
     def _pressed(self) -> Lane | None:
@@ -161,15 +165,20 @@ class Sizing:
             return []
         if goetz is not None and width < goetz:
             ratio = self._blocked_s / max(self._cpu_s, 1e-9)
-            return [self._set(goetz, f"tasks wait; blocked {ratio:.1f} times as long as computing")]
+            return [
+                self._set(goetz, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing")
+            ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
         wait_s = max(queue.median_wait_s, now - queue.taken_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._core_share < CORE_SHARE_MAX:
-            why = f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._places_are} busy, {self._core_share:.0%} of a core"
+            why = (
+                f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._places_are} are busy, and CPU use is "
+                f"{self._core_share:.0%} per core"
+            )
             return [self._set(min(self.each_max, width + max(1, width // 10)), why)]
         if now - queue.taken_s > STARVED_S and self.probe_s < PROBE_S_MAX:
-            return [self._set(width + 1, f"nothing of {lane} could start for {now - queue.taken_s:.1f} s")]
+            return [self._set(width + 1, f"no {lane} task could start for {now - queue.taken_s:.1f} s")]
         return []
 
     @property
@@ -180,7 +189,7 @@ class Sizing:
         before = self._width
         if self._one_by_one:
             self._pool.processes = width
-            why += "; one process would do for handlers that are declared with threads=True"
+            why += "; thread-safe handlers can share one process if they are declared with threads=True"
         else:
             self._pool.each = width
         return f"{self._places_are} {before} -> {width}", why
@@ -192,10 +201,10 @@ class Sizing:
         before, why = pool.processes, ""
         if self._full_since_s is not None and now - self._full_since_s >= CORE_S and before < self._cores:
             pool.processes += 1
-            why = f"{share:.0%} of a core for {CORE_S:.0f} s"
+            why = f"each process used {share:.0%} of a core for {CORE_S:.0f} s"
         elif self._low_since_s is not None and now - self._low_since_s >= CORE_S:
             pool.processes -= 1
-            why = f"{share:.0%} of a core each for {CORE_S:.0f} s"
+            why = f"each process used {share:.0%} of a core for {CORE_S:.0f} s"
         if pool.processes == before:
             return []
         self._full_since_s = self._low_since_s = None

@@ -55,7 +55,9 @@ class Staffing:
         if quick > pool.reserve or not niced or now < pool.exchange_at_s:
             return False
         pool.exchange_at_s = now + EXCHANGE_EVERY_S
-        self.drain(niced[0], "it is niced, and short work needs one that is not", now)
+        self.drain(
+            niced[0], "the runner has a lowered CPU priority, and short tasks need a runner with normal priority", now
+        )
         return True
 
     def shed(self, pool: Pool, now: float) -> None:
@@ -70,12 +72,12 @@ class Staffing:
         if idle and now - pool.surplus_since_s >= SURPLUS_S:
             runner = max(idle, key=lambda each: (each.is_long, each.number))
             pool.surplus_since_s = now - SURPLUS_S + SHED_EVERY_S
-            self.drain(runner, f"{len(alive)} {pool.form} runners, {wanted} needed", now)
+            self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {wanted}", now)
 
     def drain(self, runner: RunnerLoad, why: str, now: float) -> None:
         if runner.is_alive:
             runner.state = RunnerState.DRAINING
-            self._log.note(now, f"runner {runner.number} ({runner.form})", "finishes what it has and ends", why)
+            self._log.note(now, f"runner {runner.number} ({runner.form})", "finish its tasks and exit", why)
             self._out.append(Drain(runner=runner.number))
 
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool) -> float | None:

@@ -87,7 +87,7 @@ class Upkeep:
         for pool in [pool for pool in self.pools.values() if pool.source == source]:
             pool.is_leaving = True
             for runner in pool.runners.values():
-                self._staffing.drain(runner, f"{source} is not needed any more", now)
+                self._staffing.drain(runner, f"{source} is no longer needed", now)
             self._forget(pool)
 
     def _forget(self, pool: Pool) -> None:
@@ -133,7 +133,7 @@ class Upkeep:
         changed = queue.limit != limiter.limit
         queue.limit = limiter.limit
         if why is not None:
-            self._log.note(now, f"limit of {queue.handler}", f"at once {why.split(':')[0]}", why)
+            self._log.note(now, f"limit of {queue.handler}", f"concurrency {why.split(':')[0]}", why)
         return changed
 
     def heartbeat(
@@ -153,7 +153,7 @@ class Upkeep:
             if pool.may_add_processes:
                 self._growth_bytes[pool.source] = 2 * grown_bytes
         if abandoned >= ABANDONED_MAX:
-            self._staffing.drain(runner, f"{abandoned} threads of it were given up and still run", now)
+            self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
 
     def did(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
         """Tasks of a handler ended in a runner: it may be worn out."""
@@ -163,7 +163,7 @@ class Upkeep:
         done = runner.done[handler] = runner.done.get(handler, 0) + tasks
         spread = 1 + JITTER * (2 * (runner.number * GOLDEN % 1) - 1)
         if done >= max(1, int(declared.recycle_after * spread)):
-            self._staffing.drain(runner, f"{done} tasks of {handler!r} ran in it", now)
+            self._staffing.drain(runner, f"it has run {done} tasks of {handler!r}, which sets recycle_after", now)
 
     def retire(self, runner: RunnerLoad, why: str, now: float) -> None:
         self._staffing.drain(runner, why, now)
@@ -184,8 +184,8 @@ class Upkeep:
         wait_s = self._staffing.gone(pool, runner, now, early=early and not was_asked)
         self._forget(pool)
         if not was_asked:
-            decision = "is replaced" if wait_s is None else f"is replaced in {wait_s:.1f} s"
-            self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "it ended")
+            decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"
+            self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
         long_slots = max((pool.long_slots for pool in self._processes), default=1)
@@ -217,7 +217,7 @@ class Upkeep:
             for runner in pool.runners.values():
                 if runner.state is RunnerState.STARTING and now - runner.started_s > HELLO_S_MAX:
                     runner.state = RunnerState.DOOMED
-                    why = f"runner {runner.number} did not say hello within {HELLO_S_MAX:.0f} s"
+                    why = f"runner {runner.number} did not become ready within {HELLO_S_MAX:.0f} s"
                     self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
         self._tell_labels()
 
@@ -251,7 +251,8 @@ class Upkeep:
                 now,
                 f"pool {pool.form}",
                 f"reserve {before} -> {pool.reserve} of {pool.slots}",
-                f"{pool.arrivals.short:.2f} places of short work arrive, {pool.arrivals.long:.2f} of long",
+                f"arriving tasks need {pool.arrivals.short:.2f} slots for short work and {pool.arrivals.long:.2f} for "
+                "long work",
             )
 
     def _tell_labels(self) -> None:

@@ -145,7 +145,8 @@ def read_token(file: Path | None) -> str | None:
     token, where = found.strip(), TOKEN_VARIABLE if file is None else str(file)
     if len(token) < TOKEN_CHARS_MIN or not token.isascii() or not token.isprintable():
         raise ExecutorError(
-            f"the token in {where} cannot be used: take {TOKEN_CHARS_MIN} or more plain characters, as `openssl rand -hex 32` makes them"
+            f"the token in {where} is invalid: it needs at least {TOKEN_CHARS_MIN} printable ASCII characters; "
+            "generate one with `openssl rand -hex 32`"
         )
     return token
 

@@ -38,8 +38,8 @@ class WorkerListener:
         credentials = access.server()
         if credentials is None and not is_loopback(address) and not insecure:
             raise ExecutorError(
-                f"remote workers at {address} would speak in plain over the network: give the node certificates, or let it "
-                "listen on 127.0.0.1"
+                f"connections from remote workers to {address} would not be encrypted; configure certificates for the "
+                "node, or listen on 127.0.0.1"
             )
         self._address, self._credentials = address, credentials
         self._threads = ThreadPoolExecutor(WORKERS_MAX, thread_name_prefix="workers")
@@ -66,7 +66,8 @@ class WorkerListener:
         if port == 0:
             self._threads.shutdown(wait=False)
             raise ExecutorError(
-                f"{self._address} cannot be bound for remote workers: the port is in use or the host is not this machine's"
+                f"cannot listen for remote workers on {self._address}: the port is in use, or the address does not "
+                "belong to this machine"
             )
         self._server.start()
         return int(port)
@@ -83,7 +84,7 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
 
     def Work(self, messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> Iterator[pb.ToWorker]:
         if not self._access.lets_in(context.invocation_metadata()):
-            _refuse(context, grpc.StatusCode.UNAUTHENTICATED, "the worker shows no token, or a wrong one")
+            _refuse(context, grpc.StatusCode.UNAUTHENTICATED, "the worker's token is missing or wrong")
         hello = _read_hello(messages, context)
         stream = WorkerStream()
         try:
@@ -133,7 +134,7 @@ def _read_hello(messages: Iterator[pb.FromWorker], context: grpc.ServicerContext
     finally:
         timer.cancel()
     if message is None or message.WhichOneof("word") != "hello":
-        _refuse(context, grpc.StatusCode.INVALID_ARGUMENT, "the first message of a worker must be its hello")
+        _refuse(context, grpc.StatusCode.INVALID_ARGUMENT, "the first message from a worker must be a hello")
     return message.hello
 
 

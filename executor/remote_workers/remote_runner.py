@@ -110,7 +110,7 @@ class RemoteRunner(Runner):
     def _give_up(self, number: int, status: Status, why: str) -> None:
         self.cancel(number)
         if self.session.give_up(number):
-            error = f"{why}; {self.name} was told to end it, and may still run it"
+            error = f"{why}; {self.name} was asked to stop the task, but may still be running it"
             self.received.append(["abandoned", [[number, status.value, None, error, None, None, None, None]]])
 
     # What is seen of it.
@@ -122,15 +122,15 @@ class RemoteRunner(Runner):
         """As time goes by, it falls silent, or stays away for too long."""
         before = self.session.state
         for number in self.session.overdue(now):
-            self._give_up(number, Status.TIMED_OUT, f"it ran {GIVE_UP_S:g} s longer than its time-out")
+            self._give_up(number, Status.TIMED_OUT, f"the task ran {GIVE_UP_S:g} s past its timeout")
         if self.session.is_stuck:
-            why = "all its slots are held by tasks that do not end"
+            why = "all of the worker's slots are occupied by tasks that do not stop"
             self.kill(KillReason(number=None, status=Status.LOST, why=why))
         is_late = self.draining_s is not None and now - self.draining_s > FAREWELL_S
         if is_late and not self.session.open_numbers:
             self.end()
         if self.session.looked(now) is not before:
-            self._stream.close("nothing was heard of the worker for too long")
+            self._stream.close("the worker sent no message for too long")
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """How far it came is not known: whatever it had may have begun."""
@@ -139,7 +139,7 @@ class RemoteRunner(Runner):
 
     @property
     def how_it_ended(self) -> str:
-        return "its stream broke, and it did not come back" if self.killed is None else self.killed.why
+        return "the worker disconnected and did not reconnect in time" if self.killed is None else self.killed.why
 
     def close(self) -> None:
         self.end()
@@ -148,7 +148,7 @@ class RemoteRunner(Runner):
 
     def came_back(self, numbers: Iterable[int], stream: WorkerStream, now: float) -> None:
         """On another stream. It is told again what it may have missed."""
-        self._stream.close("the worker has another stream")
+        self._stream.close("the worker has reconnected on another stream")
         self._stream = stream
         missing = self.session.came_back(numbers, now)
         self.welcome(now, is_resumed=True)

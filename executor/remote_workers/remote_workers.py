@@ -55,7 +55,7 @@ class RemoteWorkers:
     def join(self, hello: pb.WorkerHello, stream: WorkerStream, now: float) -> None:
         """A worker with a stream, new or known. Raises HandlerError for one that is wrong."""
         if hello.protocol != PROTOCOL:
-            raise HandlerError(f"the worker speaks protocol {hello.protocol}, this node speaks {PROTOCOL}")
+            raise HandlerError(f"the worker uses protocol {hello.protocol}, but this node uses protocol {PROTOCOL}")
         handlers = read_handlers(hello)
         for handler in handlers:
             self.admit(handler)
@@ -63,7 +63,7 @@ class RemoteWorkers:
         if runner is None:
             source = source_of(handlers)
             if self._versions.is_disabled(source.name):
-                raise ExecutorError(f"{source.name} are disabled at this node")
+                raise ExecutorError(f"the source '{source.name}' is disabled on this node")
             self._sources.add(source, now)
             number = self._scheduler.arrived(source, hello.slots, now)
             runner = RemoteRunner(number, source, handlers, hello, stream, now, self.return_s)
@@ -83,7 +83,7 @@ class RemoteWorkers:
         if runner is not None and stream.is_open:
             runner.receive(message, rows, now)
             if runner.is_leaving:
-                self._scheduler.retire(runner.number, "the worker asks for it", now)
+                self._scheduler.retire(runner.number, "the worker is shutting down", now)
             self._pass_on(runner)
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:

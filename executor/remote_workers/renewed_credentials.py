@@ -43,7 +43,7 @@ class RenewedCredentials:
                 self._seen = contents
                 renewed = self._configuration()
             except ExecutorError as error:
-                _log.warning("certificate_not_renewed: %s; the old one stays in force", error)
+                _log.warning("certificate_not_renewed: %s; the previous certificate stays in use", error)
                 return None
         _log.info("certificate_renewed %s", self._files[1])
         return renewed

@@ -19,22 +19,22 @@ WITHIN_S: Final = 5.0
 def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
     """As a worker needs it, with these PEM files. Raises ExecutorError that says what is wrong with them."""
     if (certificate is None) != (key is None):
-        raise ExecutorError("a certificate and its private key belong together: give both or none")
+        raise ExecutorError("a certificate and its private key must be specified together")
     if certificate is not None and ca is None:
-        raise ExecutorError("a certificate is of no use without ca.crt of the cluster, by which the node is checked")
+        raise ExecutorError("a worker certificate also requires the cluster's ca.crt, which is used to verify the node")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.set_alpn_protocols(["h2"])
-    what = f"{ca} is no certificate"
+    what = f"cannot load the CA certificate {ca}"
     try:
         if ca is None:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         else:
             context.load_verify_locations(ca)
         if certificate is not None:
-            what = f"{certificate} and {key} are no certificate and its private key"
+            what = f"cannot load the certificate {certificate} with the private key {key}"
             context.load_cert_chain(certificate, key, lambda: "")
     except ssl.SSLError:
-        raise ExecutorError(f"{what}, in PEM form and without a password") from None
+        raise ExecutorError(f"{what}: expected PEM format without a password") from None
     except OSError as error:
         raise ExecutorError(f"{what}: {error.strerror}") from None
     return context
@@ -50,15 +50,15 @@ def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) ->
             try:
                 link = context.wrap_socket(raw, server_hostname=host)
             except ssl.SSLCertVerificationError as error:
-                return f"its certificate is not accepted here: {error.verify_message}"
+                return f"the node's certificate could not be verified: {error.verify_message}"
             except ssl.SSLEOFError:  # a proxy whose node is away
                 return None
             except ssl.SSLError as error:
-                why = f"it does not answer by TLS ({error.reason}): has it certificates?"
+                why = f"the node did not complete a TLS handshake ({error.reason}); check that it has certificates"
                 return None if is_plain else why
             with link:
                 if is_plain:
-                    return "it speaks by TLS only: give ca.crt of its cluster"
+                    return "the node requires TLS; specify the cluster's ca.crt"
                 return None if _is_welcome(link) else _unwelcome(has_certificate=has_certificate)
     except (OSError, ValueError):
         return None
@@ -76,5 +76,8 @@ def _is_welcome(link: ssl.SSLSocket) -> bool:
 
 def _unwelcome(*, has_certificate: bool) -> str:
     if has_certificate:
-        return "it does not accept the worker's certificate: another authority made that, or it has expired"
-    return "it wants to see a certificate: `quorate certs worker` makes one"
+        return (
+            "the node rejected the worker's certificate, which has expired or was issued by another certificate "
+            "authority"
+        )
+    return "the node requires a client certificate; create one with `quorate certs worker`"

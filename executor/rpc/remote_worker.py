@@ -95,7 +95,8 @@ class RemoteWorker:
         self._credentials = self._access.client()
         if self._access.token and self._credentials is None and not is_loopback(node) and not insecure:
             raise ExecutorError(
-                f"the token would go to {node} in plain: give ca.crt of the cluster, if the node has certificates"
+                f"the token would be sent to {node} unencrypted; configure certificates for the node, and specify the "
+                "cluster's ca.crt"
             )
         slots = slots or max(SLOTS_MIN, 2 * gauges.cores())
         self._executor = Executor(
@@ -193,7 +194,7 @@ class RemoteWorker:
         except ExecutorStopped:
             pass  # `stop` was in a hurry
         except Exception as error:
-            _log.exception("the remote worker ends")
+            _log.exception("the remote worker is stopping after an unexpected error")
             self.failure = f"the remote worker failed: {error!r}"
         finally:
             self._over.set()
@@ -221,9 +222,9 @@ class RemoteWorker:
                 # A worker that was accepted before goes on trying: a proxy hangs up in the same way while its node is away.
                 why, is_refused = trouble, not self._was_accepted
             if is_refused:
-                self.failure = f"node {self._node} refuses this worker: {why}"
+                self.failure = f"cannot join node {self._node}: {why}"
             elif not self._stopping.is_set():
-                _log.warning("node %s: %s; this worker tries again", self._node, why)
+                _log.warning("node %s: %s; reconnecting", self._node, why)
         finally:
             with self._changed:
                 self._stream += 1  # so its writer ends

@@ -154,16 +154,16 @@ def parse_message(message: Message) -> RunnerMessage:
             return WorkerFailed(why=why)
         case ["hello", int(protocol), _, list(declared)]:
             return _hello(protocol, declared)
-    raise FrameError(f"no runner says this: {message!r:.200}")
+    raise FrameError(f"unexpected message from a runner: {message!r:.200}")
 
 
 def _hello(protocol: int, declared: list[Any]) -> WorkerReady:
     if protocol != PROTOCOL:
-        raise FrameError(f"it speaks protocol {protocol}, here it is {PROTOCOL}")
+        raise FrameError(f"the runner uses protocol {protocol}, but this node uses protocol {PROTOCOL}")
     try:
         return WorkerReady(handlers=tuple(Handler.from_fields(fields) for fields in declared))
     except (HandlerError, ValueError, TypeError, IndexError, KeyError, AttributeError) as error:
-        raise FrameError(f"it declares a handler that makes no sense: {error!r:.200}") from None
+        raise FrameError(f"the runner sent an invalid handler declaration: {error!r:.200}") from None
 
 
 def _are_numbers(values: list[Any]) -> bool:

@@ -102,7 +102,9 @@ class RunnerProcess(Runner):
     def _control(self, message: Message) -> None:
         self.control.put(message)
         if len(self.control.unsent) > CONTROL_BYTES_MAX:
-            self.kill(KillReason(number=None, status=Status.LOST, why="it does not read what it is told"))
+            self.kill(
+                KillReason(number=None, status=Status.LOST, why="the worker stopped reading messages from the node")
+            )
 
     def running(self) -> list[tuple[int, float]]:
         return self.table.running(1 if self.form.is_single else len(self.table.numbers))
@@ -132,7 +134,7 @@ class RunnerProcess(Runner):
     @property
     def how_it_ended(self) -> str:
         if self.code is None:
-            return "how is not known"
+            return "exit status unknown"
         if self.code >= 0:
             return f"exit code {self.code}"
         try:

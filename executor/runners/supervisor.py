@@ -67,7 +67,7 @@ class RunnerSupervisor:
             try:
                 self._server.last_will(argv)
             except (OSError, FrameError) as error:
-                log.warning("the fork server does not take the last will: %s", error)
+                log.warning("cannot register the last-will command with the fork server: %s", error)
 
     # Starts.
 
@@ -113,7 +113,7 @@ class RunnerSupervisor:
         was_healthy = now - self._started_s > CALM_S
         self._back_off_s = BACK_OFF_S[0] if was_healthy else min(self._back_off_s * 2, BACK_OFF_S[1])
         self._next_start_s = now + self._back_off_s
-        log.warning("the fork server is started again in %.2f s: %s", self._back_off_s, why)
+        log.warning("restarting the fork server in %.2f s: %s", self._back_off_s, why)
 
     # Remote workers.
 
@@ -186,7 +186,7 @@ class RunnerSupervisor:
             self._server.close()
             self._server = None
             self._is_first_server = False
-            self._back_off(now, "it ended; the runners go on")
+            self._back_off(now, "it exited; existing runners are not affected")
 
     # Ends.
 

@@ -23,7 +23,9 @@ class KillReason:
     why: str
 
 
-LEASE_OUTLIVED = KillReason(number=None, status=Status.LOST, why="a task in it outlived its lease")
+LEASE_OUTLIVED = KillReason(
+    number=None, status=Status.LOST, why="one of its tasks was still running when the lease expired"
+)
 
 
 def verdicts_on(

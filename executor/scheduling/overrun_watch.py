@@ -62,9 +62,9 @@ class OverrunWatch:
         self._log.note(
             now,
             f"handler {queue.handler}",
-            "a task of it counts as long",
-            f"it runs for {running_s * 1000:.0f} ms in runner {runner.number}; {pool.running_long} long ones run, "
-            f"{pool.spares} spares",
+            "treat a running task as long",
+            f"the task has run for {running_s * 1000:.0f} ms in runner {runner.number}; long tasks running: "
+            f"{pool.running_long}, spare slots: {pool.spares}",
         )
         return self._labels.overran(queue.handler, queue.kind, running_s, now)
 
@@ -76,8 +76,8 @@ class OverrunWatch:
         if running_s > timeout_s + HARD_AFTER_S:
             runner.state = RunnerState.DOOMED
             why = (
-                f"handler {batch.queue.handler!r} ran for {running_s:.1f} s, {HARD_AFTER_S:g} s longer than its "
-                f"time-out of {timeout_s:g} s, which it ignored; its process was killed"
+                f"handler {batch.queue.handler!r} ran for {running_s:.1f} s and did not stop within {HARD_AFTER_S:g} "
+                f"s after its timeout of {timeout_s:g} s; its process was killed"
             )
             self._out.append(Kill(runner=runner.number, number=number, status=Status.TIMED_OUT, why=why))
 

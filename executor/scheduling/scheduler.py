@@ -146,7 +146,10 @@ class Scheduler:
         self._upkeep.heartbeat(pool, load, rss_bytes, probe_s, abandoned, now)
         if stuck and load.state is not RunnerState.DOOMED:
             load.state = RunnerState.DOOMED
-            why = "its event loop did not turn for 5 s: the handler blocks it; declare it without async, or await"
+            why = (
+                "the handler blocked its event loop for 5 s; await the blocking call, or declare the handler without "
+                "async"
+            )
             self._out.append(Kill(runner=runner, number=stuck, status=Status.TIMED_OUT, why=why))
         self._is_staffed = False
 

@@ -89,9 +89,7 @@ class CoroutineTask:
         _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
         self.call = call = services.find_call(self.row, name, kind)
         if not call.is_async:
-            raise InvalidCall(
-                f"handler {name!r} is no coroutine function; the node sent it to an event loop by mistake"
-            )
+            raise InvalidCall(f"handler {name!r} is not a coroutine function, but the node sent it to an event loop")
         args, kwargs = call.arguments(arguments, self._make_context)
         if self.interrupted is not None:
             raise asyncio.CancelledError

@@ -37,7 +37,7 @@ class LeaseWatch:
             if self._table.holds(lease, time.monotonic()):
                 return
             self._table.leases[row] = 0
-        raise LeaseNotHeld(f"it did not begin, as its lease {lease} was over, or not held any more")
+        raise LeaseNotHeld(f"the task did not start, because its lease {lease} had expired or was no longer held")
 
     def leave(self, row: int) -> None:
         """Nothing of the task runs in this row any more."""

@@ -37,7 +37,7 @@ def load(source: Source) -> Mapping[str, RegisteredHandler]:
 
             return load_services(source.parts)
         case Kind.REMOTE:
-            raise HandlerLoadError(f"{source} is remote: its runners are not started by a node")
+            raise HandlerLoadError(f"{source} belongs to remote workers, so a node cannot load it")
         case _:
             assert_never(source.kind)
 
@@ -60,7 +60,9 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
             raise HandlerLoadError(f"handlers cannot be loaded by {qualified_name(hook)}: {reason(error)}") from error
     found = RunnableHandlers()
     if source.parts and not found:
-        raise HandlerLoadError(f"no handler is declared in {', '.join(source.parts)}; put @handler on a function")
+        raise HandlerLoadError(
+            f"no handler is declared in {', '.join(source.parts)}; decorate a function with @handler"
+        )
     try:
         declared = dict(found)  # a copy, as the module of a check may declare more
     except HandlerError as error:

@@ -102,7 +102,7 @@ class LoopForm:
             current = asyncio.current_task(self._loop)
             running = self._running.items()
             self.stuck = next((number for number, task in running if task.asyncio_task is current), 0)
-            print(f"the event loop does not turn for {STUCK_S:g} s; task {self.stuck}", file=sys.__stderr__)
+            print(f"the event loop has been blocked for {STUCK_S:g} s by task {self.stuck}", file=sys.__stderr__)
             faulthandler.dump_traceback(file=sys.__stderr__ or 2)
             if not self.stuck:
                 os._exit(NO_TASK_EXIT_CODE)

@@ -66,6 +66,6 @@ class Services:
         if expires_ms:
             late_s = time.time() - expires_ms / 1000
             if late_s >= 0:
-                raise TaskExpired(f"it had not begun when it expired, {late_s:.3g} s ago")
+                raise TaskExpired(f"the task was skipped because it had not begun when it expired, {late_s:.3g} s ago")
         if lease:
             self.leases.enter(row, lease)

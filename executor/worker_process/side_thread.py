@@ -91,7 +91,7 @@ class SideThread:
         except OSError:
             os._exit(0)  # the control socket broke: the node is gone
         except BaseException:
-            print("the side thread of a worker failed; the worker ends:", file=sys.__stderr__)
+            print("the worker is exiting because its control thread failed:", file=sys.__stderr__)
             traceback.print_exc(file=sys.__stderr__)
             os._exit(BROKEN_EXIT_CODE)
 
@@ -143,7 +143,7 @@ class SideThread:
                 with contextlib.suppress(OSError):  # the node closed that side already
                     self._drain()
             case _:
-                raise ValueError(f"the node sent a message that this worker does not know: {message!r}")
+                raise ValueError(f"the node sent an unknown message: {message!r}")
 
     def _probe(self, clocks: ThreadClocks) -> None:
         begun = clocks.begin()

@@ -78,7 +78,7 @@ def _load_script(module_name: str, file: str) -> ModuleType:
 def _execute(module_name: str, file: str) -> ModuleType:
     spec = importlib.util.spec_from_file_location(SCRIPT_MODULE, file)
     if spec is None or spec.loader is None:
-        raise ImportError(f"{file} of module {module_name} is no Python source")
+        raise ImportError(f"the file {file} of module {module_name} is not Python source code")
     module = importlib.util.module_from_spec(spec)
     sys.modules[SCRIPT_MODULE] = module
     try:

@@ -117,7 +117,7 @@ def test_a_worker_without_the_token_is_refused_and_says_so(ground: Ground) -> No
     wrong = "some other token of some length"
     assert ground.start_worker(token=wrong).wait(WITHIN_S) == 2
     said = ground.log.read_text()
-    assert "the worker shows no token, or a wrong one" in said
+    assert "the worker's token is missing or wrong" in said
     assert wrong not in said
     assert TOKEN not in said
 

@@ -58,10 +58,10 @@ def test_before_the_start_it_can_be_asked_and_tuned_but_takes_nothing(module: st
     assert executor.statistics().runners == ()
     assert executor.labels() == []
     assert executor.rooms() == dict.fromkeys(Lane, 0)
-    with pytest.raises(ExecutorStopped, match="start one first"):
+    with pytest.raises(ExecutorStopped, match="the executor is not running"):
         executor.offer([])
     executor.stop()
-    with pytest.raises(ExecutorError, match="make a new one"):
+    with pytest.raises(ExecutorError, match="create a new one"):
         executor.start()
 
 

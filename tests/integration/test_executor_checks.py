@@ -197,7 +197,7 @@ def test_a_check_that_heeds_no_time_limit_is_killed(desk: Desk) -> None:
 def test_a_handler_without_a_check_is_unknown_at_once(desk: Desk, handler: str) -> None:
     outcome = desk.ask(handler)
     assert outcome.status is Status.UNKNOWN_HANDLER
-    assert outcome.checked == (Answer.UNKNOWN, f"there is no check of a handler {handler!r} here")
+    assert outcome.checked == (Answer.UNKNOWN, f"no check is loaded for handler {handler!r}")
 
 
 def test_a_check_cannot_be_submitted_as_a_task(desk: Desk) -> None:

@@ -113,7 +113,7 @@ def test_a_process_with_too_many_deaf_threads_is_replaced_and_what_runs_there_ma
     for seq in one.offer_many("deaf_thread", [(str(tmp_path / "go"),)] * 8):
         assert one.outcome(seq).status is Status.TIMED_OUT
     await_that(
-        lambda: any("8 threads of it were given up" in reason.why for reason in one.executor.reasons()),
+        lambda: any("8 of its threads were abandoned" in reason.why for reason in one.executor.reasons()),
         "eight threads were given up and nobody says so",
     )
     (tmp_path / "go").touch()
@@ -164,7 +164,7 @@ def test_a_module_that_breaks_later_is_tried_again_more_and_more_rarely_and_says
     for pid in one.pids():
         kill(pid)
     await_that(lambda: len(reasons()) >= 3, "the reason is not shown")
-    assert any(" s" in reason.decision for reason in reasons()), reasons()  # "is replaced in 0.4 s"
+    assert any(" s" in reason.decision for reason in reasons()), reasons()  # "replace in 0.4 s"
     (tmp_path / f"{module}.py").write_text(
         "from quorate.executor import handler\n@handler\ndef add(a, b): return a + b\n"
     )

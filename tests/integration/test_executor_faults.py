@@ -63,8 +63,8 @@ def test_a_fault_of_the_executor_stops_it_aloud_and_every_task_gets_an_outcome(
     with pytest.raises(ExecutorStopped):
         one.offer("add", 1, 2)
     assert "broken on purpose" in (one.executor._owner.failure or "")
-    assert "the executor's thread broke" in caplog.text
-    assert "no outcome" not in caplog.text
+    assert "the executor thread crashed" in caplog.text
+    assert "without an outcome" not in caplog.text
 
 
 SPEAK = """
@@ -112,6 +112,6 @@ def test_a_runner_that_talks_nonsense_is_ended_alone(
         assert one.run("talk", message).status is Status.DIED
         assert one.value("add", 1, 2) == 3
         assert one.executor._owner.failure is None
-        assert "makes no sense" in caplog.text
+        assert "sent an invalid message" in caplog.text
     finally:
         one.executor.stop(0.0)

@@ -127,10 +127,14 @@ def test_a_reload_under_load_loses_and_doubles_nothing_and_what_runs_ends_in_the
 @pytest.mark.parametrize(
     ("text", "why", "failed"),
     [
-        ("import nothing_of_this_name", "version 2 is refused, 1 goes on: handler module 'one2' cannot be loaded", 0),
+        (
+            "import nothing_of_this_name",
+            "version 2 was rejected, and version 1 stays in use: handler module 'one2' cannot be loaded",
+            0,
+        ),
         (
             STAMP.format(version="2", then="raise OSError"),
-            "version 2 is taken back, 1 goes on: the first 5 runs of 'stamp' all failed",
+            "version 2 was rolled back to version 1: the first 5 runs of 'stamp' all failed",
             5,
         ),
     ],
@@ -167,5 +171,5 @@ def test_a_version_that_cannot_keep_the_promised_guarantee_is_refused(shop: Call
     await_that(lambda: made.state("one")[2], "nothing is said of it")
     version, state, why = made.state("one")
     assert (version, state) == ("1", SourceState.READY)
-    assert "version 2 is refused, 1 goes on: the guarantee is 'exactly-once' where none is declared" in why
+    assert "version 2 was rejected, and version 1 stays in use: the default guarantee is 'exactly-once'" in why
     assert "'pay'" in why

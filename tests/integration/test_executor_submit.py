@@ -136,10 +136,10 @@ def test_options_of_a_declared_function_hold_for_submit_too(executor: Executor, 
 @pytest.mark.parametrize(
     ("pick", "sentence"),
     [
-        (lambda module: module.anonymous, "only inside another function"),
-        (lambda module: module.moved(), "only inside another function"),
-        (lambda module: module.moved, "leads to"),
-        (lambda module: module.Shop().sell, "leads to"),
+        (lambda module: module.anonymous, "a lambda or a nested function"),
+        (lambda module: module.moved(), "a lambda or a nested function"),
+        (lambda module: module.moved, "refers to a different object"),
+        (lambda module: module.Shop().sell, "refers to a different object"),
         (lambda module: functools.partial(module.double, 1), "no name that a worker process could import"),
         (lambda module: 3, "no name that a worker process could import"),
     ],
@@ -293,7 +293,7 @@ def test_submit_waits_while_the_executor_is_full(executor: Executor) -> None:
 
 def test_an_executor_lives_once(executor: Executor) -> None:
     executor.start()
-    with pytest.raises(Exception, match="started before"):
+    with pytest.raises(Exception, match="already been started"):
         executor.start()
     executor.stop()
     executor.stop()

@@ -155,11 +155,11 @@ def test_an_answer_without_a_body_is_no_result(desk: Desk) -> None:
 @pytest.mark.parametrize(
     ("url", "why"),
     [
-        ("ftp://pay.example/secret", "give NAME=URL"),
-        ("https://pay.example/secret place", "%20 for a blank"),
+        ("ftp://pay.example/secret", "expected NAME=URL"),
+        ("https://pay.example/secret place", "write a space as %20"),
         ("https://straße.example/secret", "xn--.."),
-        ("https://me:secret@pay.example/", "no user and password in the URL"),
-        ("https://pay.example/?key=secret#speed=9", "there is no option 'speed'"),
+        ("https://me:secret@pay.example/", "the URL must not contain credentials"),
+        ("https://pay.example/?key=secret#speed=9", "unknown option 'speed'"),
         ("https://pay.example/?key=secret#timeout_s=soon", "timeout_s is 'soon'"),
         ("https://pay.example/?key=secret#max_running=0", "max_running is 0"),
     ],

@@ -21,5 +21,8 @@ def test_a_program_is_tested_and_submits_where_no_node_can_be(system: str, tmp_p
         timeout=60,
     )
     assert ended.returncode == 0, ended.stderr
-    rest = f"needs Linux, and this is {system}: from here a client can submit tasks, and quorate.testing runs them in tests"
+    rest = (
+        f"needs Linux, but this platform is {system}; "
+        "you can still submit tasks with a client, and run them in tests with quorate.testing"
+    )
     assert ended.stdout.splitlines() == [f"ExecutorError: an executor {rest}", f"SettingsError: a node {rest}"]

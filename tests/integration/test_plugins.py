@@ -138,8 +138,8 @@ def test_what_everybody_may_write_is_refused_until_that_is_put_right(yard: Yard)
     path.chmod(0o666)
     (yard.folder / "linked.py").symlink_to(path)
     yard.open()
-    assert f"{path} may be written by everybody: chmod o-w" in yard.plugins.refused["open"]
-    assert "is a link" in yard.plugins.refused["linked"]
+    assert f"{path} is world-writable; run chmod o-w" in yard.plugins.refused["open"]
+    assert "is a symbolic link" in yard.plugins.refused["linked"]
     assert yard.desk.run("open").status is Status.UNKNOWN_HANDLER
     path.chmod(0o644)
     yard.await_value("open", 1)
@@ -225,5 +225,5 @@ def test_with_a_key_nothing_is_installed_from_beside_the_plugins(
 
 
 def test_a_directory_that_is_not_there_is_said_at_once(tmp_path: Path) -> None:
-    with pytest.raises(PluginRefused, match="there is no plugin directory"):
+    with pytest.raises(PluginRefused, match=r"the plugin directory .* does not exist"):
         PluginDirectory(tmp_path / "none", tmp_path, load=print, unload=print, failed=print).load_all()

@@ -103,7 +103,7 @@ def test_a_worker_that_stays_away_costs_its_tasks_an_attempt(desk: Desk, port: i
     worker.hang_up()
     outcome = desk.outcome(seq)
     assert outcome.status is Status.DIED
-    assert "did not come back" in (outcome.error or "")
+    assert "did not reconnect" in (outcome.error or "")
     # When it comes after all, nobody knows it any more
     late = RawWorker(port, handlers=terms(name), session=worker.session, numbers=(worker.tasks[0].number,))
     late.heard("welcome")
@@ -245,7 +245,7 @@ def test_without_the_token_nobody_comes_in(desk: Desk) -> None:
 
 
 def test_beyond_this_machine_nothing_is_spoken_in_plain(desk: Desk) -> None:
-    with pytest.raises(ExecutorError, match="in plain over the network"):
+    with pytest.raises(ExecutorError, match="would not be encrypted"):
         desk.executor.listen("0.0.0.0:0", Access(token=TOKEN))
 
 

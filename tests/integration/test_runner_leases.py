@@ -53,7 +53,7 @@ def test_a_task_begins_only_under_the_lease_that_is_held_and_before_its_hour(
     for lease, until_s in ((0, 0.0), (LEASE + 1, FAR_S), (LEASE, LEASE_MARGIN_S), (LEASE, 0.0)):
         runner.table.hold(lease, time.monotonic() + until_s)
         status, _, error, *_ = runner.outcome(runner.run(f"{prefix}wait_for", end, str(started), lease=LEASE))
-        assert (status, "did not begin" in error) == ("returned", True)
+        assert (status, "did not start" in error) == ("returned", True)
         assert not started.exists()
     assert runner.outcome(runner.run(f"{prefix}noop"))[0] == "done"
     runner.table.hold(LEASE, time.monotonic() + FAR_S)

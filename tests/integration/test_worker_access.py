@@ -84,11 +84,16 @@ def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
 @pytest.mark.parametrize(
     ("door", "whose", "trusts", "why"),
     [
-        ("certificates", None, "", "it wants to see a certificate: `quorate certs worker` makes one"),
-        ("certificates", "foreign", "", "does not accept the worker's certificate: another authority"),
-        ("certificates", "foreign", "foreign", "its certificate is not accepted here: unable to get local"),
-        ("certificates", None, None, "it speaks by TLS only: give ca.crt of its cluster"),
-        ("plain", "", "", "it does not answer by TLS"),
+        ("certificates", None, "", "requires a client certificate; create one with `quorate certs worker`"),
+        (
+            "certificates",
+            "foreign",
+            "",
+            "rejected the worker's certificate, which has expired or was issued by another",
+        ),
+        ("certificates", "foreign", "foreign", "the node's certificate could not be verified: unable to get local"),
+        ("certificates", None, None, "the node requires TLS; specify the cluster's ca.crt"),
+        ("plain", "", "", "the node did not complete a TLS handshake"),
         ("certificates", "", "", None),
         ("plain", None, None, None),
     ],
@@ -113,7 +118,7 @@ def test_a_worker_of_another_authority_ends_with_the_reason(certs: Path, ports: 
     access = shown(certs, "foreign", certs / "ca.crt")
     with (
         RemoteWorker(f"127.0.0.1:{ports['certificates']}", [HANDLERS], access=access, slots=1) as worker,
-        pytest.raises(ExecutorError, match="refuses this worker: it does not accept the worker's certificate"),
+        pytest.raises(ExecutorError, match=r"cannot join node .*: the node rejected the worker's certificate"),
     ):
         worker.wait(WITHIN_S)
 
@@ -121,10 +126,13 @@ def test_a_worker_of_another_authority_ends_with_the_reason(certs: Path, ports: 
 def test_files_that_cannot_be_used_are_named_before_anything_starts(certs: Path) -> None:
     good = shown(certs, "")
     for access, why in (
-        (Access(ca=certs / "nothing.crt"), "nothing.crt is no certificate: No such file"),
-        (Access(ca=good.ca, certificate=good.certificate), "give both or none"),
-        (Access(certificate=good.certificate, key=good.key), "of no use without ca.crt"),
-        (Access(ca=good.ca, certificate=good.certificate, key=certs / "ca.key"), "ca.key are no certificate"),
+        (Access(ca=certs / "nothing.crt"), f"cannot load the CA certificate {certs / 'nothing.crt'}: No such file"),
+        (Access(ca=good.ca, certificate=good.certificate), "must be specified together"),
+        (Access(certificate=good.certificate, key=good.key), "also requires the cluster's ca.crt"),
+        (
+            Access(ca=good.ca, certificate=good.certificate, key=certs / "ca.key"),
+            f"with the private key {certs / 'ca.key'}: expected PEM format",
+        ),
     ):
         with pytest.raises(ExecutorError) as refusal:
             RemoteWorker(NODE, [HANDLERS], access=access)
@@ -132,7 +140,7 @@ def test_files_that_cannot_be_used_are_named_before_anything_starts(certs: Path)
 
 
 def test_a_token_does_not_leave_this_machine_in_plain_unasked() -> None:
-    with pytest.raises(ExecutorError, match="in plain") as refusal:
+    with pytest.raises(ExecutorError, match="unencrypted") as refusal:
         RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN))
     assert TOKEN not in str(refusal.value)
     RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN), insecure=True)

@@ -26,12 +26,12 @@ def disconnected(desk: Desk, folder: Path) -> None:
 
 @case("A connection closed during the response is retryable", only_of=HTTP)
 def broken_off(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "break_off", "hung up amid its answer")
+    _fails_for_now(desk, "break_off", "closed the connection in the middle of its response")
 
 
 @case("A response that is not valid HTTP is retryable", only_of=HTTP)
 def nonsense(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "babble", "no HTTP")
+    _fails_for_now(desk, "babble", "not valid HTTP")
 
 
 @case("Lease expiry aborts the request without using an attempt; the service may continue", only_of=HTTP)

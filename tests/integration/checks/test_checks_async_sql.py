@@ -103,7 +103,7 @@ def test_a_connection_without_a_transaction_is_refused(postgres_server: Postgres
         ):
             connection = await opened
             check = checks.async_sql(lambda: None)
-            with pytest.raises(HandlerError, match="own transaction"):
+            with pytest.raises(HandlerError, match="must run in the handler's transaction"):
                 await check.mark(connection, task(1))
             await connection.close()
 

@@ -159,7 +159,7 @@ def test_a_refused_attempt_is_a_failed_run_that_the_check_then_calls_done(exampl
     first, second = run_twice(module.__name__, "record_payment", 7)
 
     assert (first.status, second.status) == (Status.DONE, Status.FAILED)
-    assert str(second.error).startswith("AlreadyMarked: key 7 is in quorate_marks already")
+    assert str(second.error).startswith("AlreadyMarked: key 7 is already in quorate_marks")
     assert ask(module.paid, task(7)).answer is Answer.DONE
 
 

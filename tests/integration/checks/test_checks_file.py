@@ -135,7 +135,7 @@ def test_a_folder_that_is_not_there_is_unknown_and_is_not_made(tmp_path: Path) -
     answer, why = ask(check, task(7))
 
     assert answer is Answer.UNKNOWN
-    assert "is it mounted?" in why
+    assert "check that it exists and is mounted" in why
     with pytest.raises(FileNotFoundError):
         check.write(task(7), b"x")
     assert list(tmp_path.iterdir()) == []

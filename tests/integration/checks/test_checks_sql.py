@@ -77,7 +77,7 @@ def test_an_attempt_that_comes_after_the_check_is_refused_with_its_effect(store:
     assert store.answer(7) is Answer.NOT_DONE
     assert store.attempt(7, 2).finish() == ""
 
-    assert late.finish().startswith("AlreadyMarked: key 7 is in quorate_marks already")
+    assert late.finish().startswith("AlreadyMarked: key 7 is already in quorate_marks")
     assert store.effects(7) == [2]
     assert store.answer(7) is Answer.DONE
 
@@ -154,7 +154,7 @@ def test_a_sqlite_connection_that_commits_by_itself_is_refused(tmp_path: Path) -
     path = tmp_path / "shop.db"
     check = checks.sql(lambda: sqlite3.connect(path))
     with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as connection:
-        with pytest.raises(HandlerError, match="switch autocommit off"):
+        with pytest.raises(HandlerError, match="turn autocommit off"):
             check.mark(connection, task(1))
         connection.execute("BEGIN")
         check.mark(connection, task(1))
@@ -166,7 +166,7 @@ def test_a_postgres_connection_that_commits_by_itself_is_refused(postgres_server
     psycopg = driver("psycopg")
     check = checks.sql(lambda: psycopg.connect(postgres_server.dsn), table="commits_itself")
     with psycopg.connect(postgres_server.dsn, autocommit=True) as connection:
-        with pytest.raises(HandlerError, match="switch autocommit off"):
+        with pytest.raises(HandlerError, match="turn autocommit off"):
             check.mark(connection, task(1))
         with connection.transaction():
             check.mark(connection, task(1))

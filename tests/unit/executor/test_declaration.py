@@ -36,14 +36,14 @@ def test_fields_come_back() -> None:
 
 @pytest.mark.parametrize("fields", [[], ["a"], [1, *Handler(name="a").to_fields()[1:]]])
 def test_fields_that_make_no_declaration_are_refused(fields: list[object]) -> None:
-    with pytest.raises(HandlerError, match="makes no sense"):
+    with pytest.raises(HandlerError, match="invalid handler declaration"):
         Handler.from_fields(fields)
 
 
 @pytest.mark.parametrize("option", ["max_running", "recycle_after"])
 @pytest.mark.parametrize("count", [0, -1, 1.5, True])
 def test_a_count_that_is_none_is_refused(option: str, count: object) -> None:
-    with pytest.raises(HandlerError, match=f"'pay': {option} is {count}; give a whole number from 1"):
+    with pytest.raises(HandlerError, match=f"'pay': {option} is {count}; expected a positive integer"):
         handler(name="pay", **{option: count})(print)  # type: ignore[call-overload]
 
 
@@ -55,5 +55,5 @@ def test_frames_survive_any_cut() -> None:
 
 
 def test_a_frame_that_announces_too_much_is_refused() -> None:
-    with pytest.raises(FrameError, match="announces"):
+    with pytest.raises(FrameError, match="header declares"):
         FrameReader().feed((FRAME_BYTES_MAX + 1).to_bytes(4, "big"))

@@ -49,7 +49,7 @@ def test_exactly_once_without_a_check_is_refused_with_what_to_write() -> None:
 
 
 def test_a_check_that_nobody_would_ask_is_refused() -> None:
-    with pytest.raises(HandlerError, match=r"'pay'.*'at-most-once' never runs a task again.*leave out check="):
+    with pytest.raises(HandlerError, match=r"'pay'.*'at-most-once' never runs a task again.*remove check="):
         handler(name="pay", guarantee="at-most-once", check=was_paid)(pay)
 
 
@@ -62,13 +62,13 @@ def test_an_unknown_guarantee_lists_the_guarantees() -> None:
     ("options", "text"),
     [
         ({"check": was_paid, "check_when": "never"}, "check_when is 'never'; use 'recovery'"),
-        ({"check": was_paid, "check_timeout_s": 0}, "check_timeout_s is 0; give seconds above 0"),
+        ({"check": was_paid, "check_timeout_s": 0}, "check_timeout_s is 0; expected a positive number of seconds"),
         ({"check": was_paid, "check_timeout_s": float("inf")}, "check_timeout_s is inf"),
-        ({"check": was_paid, "settle_s": 0}, "only observes.*give settle_s"),
-        ({"check": was_paid, "settle_s": -1}, "settle_s is -1; give seconds, 0 or more"),
-        ({"check": 5}, "check=5 is no check"),
-        ({"settle_s": 1}, "settle_s belongs to a check, and it has none"),
-        ({"check_when": "always"}, "check_when belongs to a check, and it has none"),
+        ({"check": was_paid, "settle_s": 0}, "is not fencing.*set settle_s"),
+        ({"check": was_paid, "settle_s": -1}, "settle_s is -1; expected a non-negative number of seconds"),
+        ({"check": 5}, "check=5 is not a check"),
+        ({"settle_s": 1}, "settle_s requires a check; add check="),
+        ({"check_when": "always"}, "check_when requires a check; add check="),
     ],
 )
 def test_a_check_that_makes_no_sense_is_refused(options: dict[str, Any], text: str) -> None:
@@ -77,7 +77,7 @@ def test_a_check_that_makes_no_sense_is_refused(options: dict[str, Any], text: s
 
 
 def test_names_of_checks_are_not_given_to_handlers() -> None:
-    with pytest.raises(HandlerError, match="'check of pay': names that begin with 'check of '"):
+    with pytest.raises(HandlerError, match="'check of pay': names that start with 'check of '"):
         handler(name="check of pay")(pay)
 
 

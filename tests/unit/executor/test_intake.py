@@ -68,7 +68,7 @@ def test_room_is_what_the_owner_said_less_what_came_in_since(intake: Intake) -> 
 
 def test_above_its_bound_it_takes_none_of_an_offer(intake: Intake) -> None:
     intake.offer(tasks(HELD_TASKS_MAX - 1))
-    with pytest.raises(ExecutorFull, match="ask room"):
+    with pytest.raises(ExecutorFull, match="use room"):
         intake.offer(tasks(2))
     intake.offer(tasks(1))
     intake.account({}, accepted=HELD_TASKS_MAX, ended=5)

@@ -85,7 +85,7 @@ def test_when_tasks_hardly_wait_the_line_goes_back_to_where_it_began() -> None:
         cutoff_s = move[0]
         path.append(cutoff_s)
     assert path == [0.8, 0.4, 0.2, 0.1]
-    assert next_cutoff([], 0.025, 8) == (0.05, "tasks hardly wait: mean slowdown 0.000")
+    assert next_cutoff([], 0.025, 8) == (0.05, "tasks spend little time in the queue: mean slowdown 0.000")
 
 
 def test_nothing_moves_where_tasks_hardly_wait() -> None:

@@ -70,7 +70,7 @@ def test_thumb_is_cpu_short_and_with_bigger_pictures_cpu_long_at_once() -> None:
     assert turned.lane is Lane.CPU_LONG
     assert turned.why == "3 of the last 100 runs took more than 200 ms"
     assert turned.mean_s == pytest.approx(0.3)
-    assert labels.reasons()[-1].decision == "to cpu-long, process"
+    assert labels.reasons()[-1].decision == "assign to cpu-long, process"
 
 
 def test_the_cut_off_climbs_to_800_ms_pdf_becomes_short_and_train_stays_long() -> None:
@@ -91,7 +91,7 @@ def test_the_cut_off_climbs_to_800_ms_pdf_becomes_short_and_train_stays_long() -
     assert labels.cutoff_s(Resource.CPU) == 0.8
     assert [labels.lane(handler, "") for handler in loads] == [Lane.CPU_SHORT, Lane.CPU_SHORT, Lane.CPU_LONG]
     moves = [each.decision for each in labels.reasons() if each.subject == "resource cpu"]
-    assert moves == ["cut-off 100 -> 200 ms", "cut-off 200 -> 400 ms", "cut-off 400 -> 800 ms"]
+    assert moves == ["cutoff 100 -> 200 ms", "cutoff 200 -> 400 ms", "cutoff 400 -> 800 ms"]
     assert labels.cutoff_s(Resource.IO) == 0.1
 
 
@@ -189,7 +189,7 @@ def test_two_runs_that_do_not_end_tell_enough_of_an_unknown_handler() -> None:
     assert labels.lane("job", "") is Lane.CPU_SHORT
     labels.overran("job", "", 0.21, 1.1)
     assert labels.lane("job", "") is Lane.CPU_LONG
-    assert labels.reasons()[-1].why == "so far: 2 runs took more than 200 ms"
+    assert labels.reasons()[-1].why == "provisional: 2 runs took more than 200 ms"
 
 
 def test_one_long_run_in_a_hundred_turns_nothing() -> None:
@@ -344,8 +344,8 @@ def test_a_declared_lane_wins_and_is_said_to_be_wrong_once() -> None:
         pass
     assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_SHORT, Form.IO_PROCESS)
     [reason] = labels.reasons()
-    assert (reason.subject, reason.decision) == ("handler h", "stays io-short, as declared")
-    assert "it behaves like cpu-long" in reason.why
+    assert (reason.subject, reason.decision) == ("handler h", "keep the declared lane io-short")
+    assert "measurements suggest cpu-long" in reason.why
 
 
 def test_what_others_have_learnt_is_believed_until_it_is_learnt_here() -> None:
@@ -353,7 +353,7 @@ def test_what_others_have_learnt_is_believed_until_it_is_learnt_here() -> None:
     # When
     [change] = labels.tell([told("h", Lane.IO_LONG)])
     # Then
-    assert (change.lane, change.why) == (Lane.IO_LONG, "told: p95 > 200 ms")
+    assert (change.lane, change.why) == (Lane.IO_LONG, "learned from the cluster: p95 > 200 ms")
     assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_LONG, Form.IO_PROCESS)
     assert (labels.is_unknown("h", ""), labels.mean_s("h", "")) == (False, 0.4)
     # And a first hint of its own changes nothing, but 50 runs do.

@@ -54,13 +54,13 @@ def test_a_fencing_check_has_nothing_to_wait_for() -> None:
 @pytest.mark.parametrize(
     ("options", "why"),
     [
-        ({}, "give it 1 to 200 characters"),
+        ({}, "must have 1 to 200 characters"),
         ({"name": "pay", "lane": "fast"}, "unknown lane 'fast'"),
         ({"name": "pay", "guarantee": "exactly-once"}, "check"),
-        ({"name": "pay", "timeout_s": "soon"}, "timeout_s is 'soon'; give seconds"),
-        ({"name": "pay", "timeout_s": True}, "give seconds"),
-        ({"name": "pay", "max_running": 2.5}, "max_running is 2.5; give a whole number"),
-        ({"name": "pay", "version": 7}, "version is 7; give a text"),
+        ({"name": "pay", "timeout_s": "soon"}, "timeout_s is 'soon'; expected a number of seconds"),
+        ({"name": "pay", "timeout_s": True}, "expected a number of seconds"),
+        ({"name": "pay", "max_running": 2.5}, "max_running is 2.5; expected an integer"),
+        ({"name": "pay", "version": 7}, "version is 7; expected a string"),
     ],
 )
 def test_what_makes_no_sense_is_refused_in_words(options: dict[str, object], why: str) -> None:

@@ -50,7 +50,7 @@ def test_a_time_out_halves_it_down_to_a_floor() -> None:
     limiter = Limiter()
     press(limiter, seconds=1.0, capacity=1_000.0, wall_s=0.05)
     before = limiter.limit
-    assert "time-out" in limiter.timed_out()
+    assert "timed out" in limiter.timed_out()
     assert limiter.limit == before // 2
     for _ in range(20):
         limiter.timed_out()

@@ -76,12 +76,12 @@ def test_what_a_handler_left_behind_goes_with_its_outcome() -> None:
 @pytest.mark.parametrize(
     ("verdict", "killed", "words"),
     [
-        (Status.DIED, None, "process 7 ended (SIGKILL) while 'h' ran in it"),
-        (Status.LOST, None, "before it could say how 'h' ended in it"),
+        (Status.DIED, None, "process 7 ended (SIGKILL) while running 'h'"),
+        (Status.LOST, None, "before it reported the outcome of 'h'"),
         (
             Status.LOST,
             STOPPED,
-            "its node was stopped, and the grace was over: process 7 was killed before 'h' had ended",
+            "its node was stopped, and the grace was over; process 7 was killed before 'h' finished",
         ),
         (
             Status.TIMED_OUT,
@@ -231,21 +231,21 @@ def test_a_question_ends_in_an_answer_and_counts_as_no_task() -> None:
 @pytest.mark.parametrize(
     ("outcome", "why"),
     [
-        (Outcome(1, 1, Status.DONE), "the check of 'pay' gave no answer that can be read"),
+        (Outcome(1, 1, Status.DONE), "the check of 'pay' returned an answer that cannot be decoded"),
         (
             Outcome(1, 1, Status.DONE, encode_value(["perhaps", ""])),
-            "the check of 'pay' gave no answer that can be read",
+            "the check of 'pay' returned an answer that cannot be decoded",
         ),
         (Outcome(1, 1, Status.FAILED, None, "Odd: dsn://u:secret@h"), "the check of 'pay' failed: Odd"),
         (Outcome(1, 1, Status.TIMED_OUT, None, "text"), "the check of 'pay' did not answer within 7 s"),
         (Outcome(1, 1, Status.CANCELLED), "the check of 'pay' was cancelled"),
-        (Outcome(1, 1, Status.RETURNED), "the check of 'pay' was not asked: the executor gave it back"),
-        (Outcome(1, 1, Status.UNKNOWN_HANDLER), "there is no check of a handler 'pay' here"),
+        (Outcome(1, 1, Status.RETURNED), "the check of 'pay' did not run: it was withdrawn from the executor"),
+        (Outcome(1, 1, Status.UNKNOWN_HANDLER), "no check is loaded for handler 'pay'"),
         (
-            Outcome(1, 1, Status.DIED, None, "the worker process 7 ended (exit code 1) while 'check of pay' ran in it"),
-            "the worker process 7 ended (exit code 1) while the check of 'pay' ran in it",
+            Outcome(1, 1, Status.DIED, None, "the worker process 7 ended (exit code 1) while running 'check of pay'"),
+            "the worker process 7 ended (exit code 1) while running the check of 'pay'",
         ),
-        (Outcome(1, 1, Status.LOST), "the process of the check of 'pay' ended"),
+        (Outcome(1, 1, Status.LOST), "the process that ran the check of 'pay' exited"),
     ],
 )
 def test_whatever_happens_to_a_question_is_unknown_with_a_reason(outcome: Outcome, why: str) -> None:

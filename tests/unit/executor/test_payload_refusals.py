@@ -35,5 +35,5 @@ def test_a_value_that_contains_itself_is_refused() -> None:
 
 
 def test_a_value_is_not_taken_for_arguments() -> None:
-    with pytest.raises(PayloadError, match="no encoded arguments"):
+    with pytest.raises(PayloadError, match="not encoded arguments"):
         decode_arguments(encode_value([1, 2]))

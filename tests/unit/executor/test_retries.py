@@ -170,5 +170,5 @@ def test_a_policy_comes_back_from_a_hello() -> None:
 
 @pytest.mark.parametrize("fields", [[], [1, 2], [1, 1.0, 2.0, [["a"]], []], [1, 1.0, 2.0, [], [5]], "x"])
 def test_fields_that_make_no_policy_are_refused(fields: object) -> None:
-    with pytest.raises(HandlerError, match="makes no sense"):
+    with pytest.raises(HandlerError, match="invalid retry policy"):
         Retry.from_fields(fields)

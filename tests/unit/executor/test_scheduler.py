@@ -196,7 +196,7 @@ def test_a_short_task_that_goes_on_counts_as_long_and_a_spare_makes_the_reserve_
     told = desk.look(runner, 0.25)
     assert len(sends(told)) == 1
     assert len(of(told, Start)) == 1
-    assert any("counts as long" in reason.decision for reason in desk.core.reasons())
+    assert any("treat a running task as long" in reason.decision for reason in desk.core.reasons())
 
 
 def test_a_runner_is_niced_only_when_its_task_goes_on_and_on() -> None:
@@ -240,7 +240,7 @@ def test_a_task_that_outlives_its_time_out_is_killed_with_its_runner() -> None:
     (kill,) = of(desk.look(runner, 1.0 + HARD_AFTER_S + 0.1), Kill)
     assert isinstance(kill, Kill)
     assert (kill.runner, kill.number, kill.status) == (runner, 1, Status.TIMED_OUT)
-    assert "time-out of 1 s" in kill.why
+    assert "timeout of 1 s" in kill.why
 
 
 def test_a_runner_that_dies_is_replaced_and_its_tasks_wait_again_with_their_age() -> None:

@@ -60,7 +60,7 @@ def test_of_two_handlers_of_one_name_the_source_given_first_has_it_whoever_is_lo
         sources.loaded(source, [Handler(name="both"), Handler(name=source.name)], 0.0)
     assert names(sources) == {"modules": ("both", "modules"), "images": ("images",)}
     assert sources.troubles == [
-        "handlers of images: its handler 'both' is not used, because modules 1 has one of that name"
+        "handlers of images: handler 'both' is ignored, because modules 1 already has a handler with that name"
     ]
 
 
@@ -103,7 +103,7 @@ def test_a_version_that_cannot_be_loaded_is_refused_and_the_old_one_goes_on() ->
     sources.add(V2)
     sources.failed(V2, "SyntaxError")
     assert (state(sources), sources.leaving) == ((SHOP, SourceState.READY), [V2])
-    assert sources.troubles == ["handlers of modules: version 2 is refused, 1 goes on: SyntaxError"]
+    assert sources.troubles == ["handlers of modules: version 2 was rejected, and version 1 stays in use: SyntaxError"]
     sources.loaded(V2, [PAY], 1.0)  # a runner that had been started before that
     assert sources.in_force()["pay"].source == SHOP
 
@@ -117,7 +117,7 @@ def test_a_version_whose_first_runs_all_fail_is_taken_back() -> None:
     sources.ran(V2, [], ["pay"])
     assert (state(sources), sources.leaving) == ((SHOP, SourceState.READY), [V2])
     assert sources.in_force()["mail"].source == SHOP
-    assert "version 2 is taken back, 1 goes on: the first 5 runs of 'pay' all failed" in sources.troubles[0]
+    assert "version 2 was rolled back to version 1: the first 5 runs of 'pay' all failed" in sources.troubles[0]
 
 
 def test_a_handler_that_failed_before_says_nothing_about_the_new_version() -> None:
