@@ -73,21 +73,23 @@ def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
     if error.code() == KafkaError._AUTHENTICATION:
         reason = reason.removeprefix("SASL authentication error: ")
         if "handshake failed" in reason:
-            return f"{where} does not know this way to log in: {reason}; check sasl.mechanism"
+            return f"{where} does not support this SASL mechanism: {reason}; check sasl.mechanism"
         mechanism = access.get("sasl.mechanisms").upper()
         check = "sasl.oauthbearer.*" if mechanism == "OAUTHBEARER" else "sasl.username and sasl.password"
-        return f"{where} refused {access.user}: {reason}; check {check}"
+        return f"{where} refused to authenticate {access.user}: {reason}; check {check}"
     if "PLAINTEXT broker listener" in reason:
-        return f"{where} speaks no TLS at this port: check security.protocol, which is {access.protocol}, and the port"
+        return (
+            f"{where} does not use TLS on this port: check security.protocol, which is {access.protocol}, and the port"
+        )
     if "certificate verify failed" in reason:
         return (
-            f"the certificate of {where} is not trusted: check that ssl.ca.location names its authority, "
-            "and that the certificate names this host"
+            f"the certificate of {where} is not trusted: check that ssl.ca.location contains its certificate authority, "
+            "and that the certificate is valid for the broker's host name"
         )
     if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
         return f"{where} refused this node's certificate: {reason}; check ssl.certificate.location and ssl.key.location"
     if "alert" in reason or error.code() == KafkaError._SSL:
-        return f"no TLS with {where}: {reason}; check the properties ssl.*"
+        return f"the TLS connection to {where} failed: {reason}; check the ssl.* properties"
     return None
 
 
@@ -100,7 +102,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
     except KafkaException as error:
         why = access.without_secrets(error.args[0].str())
         raise SettingsError(
-            f"Kafka's client cannot work with these properties: {why}; they come from --kafka-config, the table [kafka] "
+            f"invalid Kafka client properties: {why}; check --kafka-config, the [kafka] table of the configuration file "
             "and QUORATE_KAFKA_<PROPERTY>"
         ) from None
     deadline, refused_before, round_s = time.monotonic() + timeout_s, False, ROUND_S
@@ -146,11 +148,13 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
         if missing:
             verbs = " and ".join(sorted(each.name.lower() for each in needed))
             raise SettingsError(
-                f"Kafka does not let {access.user} {verbs} {len(missing)} {kind}s, as {missing[0]}: "
-                f"allow it for all {kind}s that begin with the node's --prefix; see docs/operate/kafka.md"
+                f"Kafka does not let {access.user} {verbs} {len(missing)} {kind}s, for example {missing[0]}: "
+                f"add an ACL for all {kind}s whose names start with the node's --prefix; see docs/operate/kafka.md"
             )
     if any(AclOperation.DELETE not in allowed for allowed in on_topics.values()):
-        _log.warning("records_stay_in_kafka why=%s may not delete them do=allow `delete` for topics", access.user)
+        _log.warning(
+            "records_stay_in_kafka why=%s is not authorized to delete records do=allow `delete` for topics", access.user
+        )
 
 
 def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]:

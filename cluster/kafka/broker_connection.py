@@ -59,7 +59,7 @@ class BrokerConnection:
         self._socket.sendall(LENGTH.pack(len(request)) + request)
         (length,) = LENGTH.unpack(self._read(LENGTH.size))
         if not 0 < length <= ANSWER_BYTES_MAX:
-            raise RecordError(f"Kafka announced an answer of {length} bytes")
+            raise RecordError(f"Kafka sent an invalid response length of {length} bytes")
         return self._read(length)
 
     def _log_in(self, access: KafkaAccess) -> None:

@@ -21,7 +21,7 @@ def coordinators_of(access: KafkaAccess, groups: Iterable[str]) -> Mapping[Addre
 
 
 def _first_living(access: KafkaAccess) -> BrokerConnection:
-    last = OSError(f"{access} names no broker")
+    last = OSError(f"no broker address is given in {access}")
     for address in access.addresses.split(","):
         host, _, port = address.rpartition(":")
         try:

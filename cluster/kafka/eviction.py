@@ -54,7 +54,9 @@ class Evictor:
 
     def _run(self) -> None:
         if (why := cannot_connect(self._access)) is not None:
-            _log.info("members_of_dead_nodes_are_left_to_kafka why=%s is for the client library alone", why)
+            _log.info(
+                "members_of_dead_nodes_are_left_to_kafka why=%s is supported only by the Kafka client library", why
+            )
             return
         while not self._thread.stopping.wait(LOOK_EVERY_S):
             self._look()

@@ -99,7 +99,7 @@ class GroupMember(WatchedThread):
         self._renew_at = time.monotonic() + self._patience_s
         if not isinstance(self._consumer, RenewableConsumer):
             return
-        _log.warning("reader_outside_its_group reader=%s for_s=%g: it connects to Kafka anew", self._reader, waited_s)
+        _log.warning("reader_outside_its_group reader=%s for_s=%g: reconnecting to Kafka", self._reader, waited_s)
         try:
             self._consumer.renew()
         except KafkaException as error:

@@ -82,7 +82,7 @@ class _Coordinators:
                 self.close()
                 if time.monotonic() + AGAIN_S > deadline:
                     why = self._access.without_secrets(str(error))
-                    raise Unavailable(f"what was completed cannot be read from Kafka: {why}") from error
+                    raise Unavailable(f"the committed offsets cannot be read from Kafka: {why}") from error
                 if not was_connected:  # else a broker may just have closed what had rested, or begun anew
                     time.sleep(AGAIN_S)
 

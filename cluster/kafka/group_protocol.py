@@ -124,9 +124,9 @@ def read_committed(answer: bytes) -> dict[tuple[str, int], int]:
 
 def _check(error: int) -> None:
     if error in MOVING:
-        raise Unavailable(f"the group's coordinator is moving (Kafka's error {error})")
+        raise Unavailable(f"the consumer group's coordinator is moving (Kafka error {error})")
     if error in DENIED:
-        raise Refused(f"this node may not read the group (Kafka's error {error})")
+        raise Refused(f"this node is not authorized to read the consumer group (Kafka error {error})")
 
 
 class Words:
@@ -138,7 +138,9 @@ class Words:
     def skip(self, count: int) -> bytes:
         self._at += count
         if self._at > len(self._data):
-            raise RecordError(f"Kafka's answer ends after {len(self._data)} bytes, in the middle of a field")
+            raise RecordError(
+                f"Kafka's response is truncated: it ends in the middle of a field after {len(self._data)} bytes"
+            )
         return self._data[self._at - count : self._at]
 
     def int16(self) -> int:

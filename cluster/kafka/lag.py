@@ -93,11 +93,11 @@ class TopicEnds:
                 places = _places(self._handle, self._topics, timeout_s)
                 if missing := set(self._topics) - {topic for topic, _ in places}:
                     # One that another node has just made: "nothing stands there" would be believed.
-                    raise Unavailable(f"Kafka does not name the partitions of {min(missing)} yet")
+                    raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
                 self._places, self._places_until = places, now + PARTITIONS_EVERY_S
             return offsets_at(self._handle, self._places, which, timeout_s)
         except KafkaException as error:
-            raise Unavailable(f"the ends of topics cannot be read from Kafka: {error}") from error
+            raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
 
 
 def _places(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[Place]:
@@ -117,7 +117,7 @@ def offsets_at(handle: Consumer, places: Sequence[Place], which: int, timeout_s:
             if part.error is not None:
                 raise KafkaException(part.error)
             if part.offset < 0:
-                raise Unavailable(f"Kafka does not say where {part.topic} stands")
+                raise Unavailable(f"Kafka returned no offset for {part.topic}")
         return {(part.topic, part.partition): part.offset for part in parts}
 
     return ask_while_it_moves(ask, timeout_s)

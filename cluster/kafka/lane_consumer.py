@@ -120,7 +120,7 @@ class LaneConsumer:
     def trouble(self) -> str:
         """Why it reads nothing; "" if it does, may, or is not to."""
         joins = not (self._has_joined or self._thread.rests)
-        return self._errors.trouble or (f"it is joining the readers of {self.topic}" if joins else "")
+        return self._errors.trouble or (f"it is joining the consumer group of {self.topic}" if joins else "")
 
     @property
     def waits_since_s(self) -> float:

@@ -43,7 +43,7 @@ class OffsetWindow:
         if position is not None and offsets[0] < position:
             raise ValueError(f"offset {offsets[0]} delivered again; expected {position} or more")
         if not all(map(lt, offsets, offsets[1:])):
-            raise ValueError(f"offsets {offsets[0]} to {offsets[-1]} of one delivery do not rise")
+            raise ValueError(f"offsets {offsets[0]} to {offsets[-1]} of one batch are not in increasing order")
         self._order.extend(offsets)
         self._position = offsets[-1] + 1
 

@@ -187,11 +187,11 @@ class _Sent:
 def _reason(error: object) -> str:
     """What the library says of a record that it did not even queue."""
     if isinstance(error, BufferError):
-        return "the node's queue to Kafka is full"
+        return "the node's Kafka producer queue is full"
     if isinstance(error, KafkaException):
         error = error.args[0]
     if isinstance(error, KafkaError):
-        return "the node's queue to Kafka is full" if error.name() == "_QUEUE_FULL" else error.str()
+        return "the node's Kafka producer queue is full" if error.name() == "_QUEUE_FULL" else error.str()
     return str(error)
 
 
@@ -237,7 +237,7 @@ def read_place(message: Message) -> tuple[str, int, int]:
     """(topic, partition, offset) of a record that was read; the library's types allow None, which only errors have."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     if topic is None or partition is None or offset is None:
-        raise ValueError("a message without a place is an error event, not a record")
+        raise ValueError("a message without a topic, partition or offset is an error event, not a record")
     return topic, partition, offset
 
 

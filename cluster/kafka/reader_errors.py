@@ -23,8 +23,8 @@ PASSING = {
     KafkaError.REBALANCE_IN_PROGRESS,
 }
 DO = {
-    KafkaError.TOPIC_AUTHORIZATION_FAILED: "let this node's user read the topic",
-    KafkaError.GROUP_AUTHORIZATION_FAILED: "let this node's user read the group, which has the topic's name",
+    KafkaError.TOPIC_AUTHORIZATION_FAILED: "allow this node's Kafka user to read the topic",
+    KafkaError.GROUP_AUTHORIZATION_FAILED: "allow this node's Kafka user to read the consumer group, which has the same name as the topic",
     KafkaError.INVALID_SESSION_TIMEOUT: "the broker's group.min.session.timeout.ms must be 6000 or less",
 }
 _log = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class ReaderErrors:
 
     def _hear(self, error: KafkaError) -> None:
         now, todo = time.monotonic(), DO.get(error.code(), "see the broker's log")
-        self._heard = now, f"nothing is read from {self._reader} ({error.str()}): {todo}"
+        self._heard = now, f"cannot consume from {self._reader} ({error.str()}): {todo}"
         if now >= self._say_at:
             self._say_at = now + SAY_AGAIN_S
             _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, error.str(), todo)

@@ -32,7 +32,7 @@ def read_handshake(answer: bytes) -> None:
     words = Words(answer)
     if words.int16():
         offered = ", ".join(words.text() for _ in range(words.int32()))
-        raise Refused(f"the broker takes no such login, only {offered or 'none'}")
+        raise Refused(f"the broker does not support this SASL mechanism; it supports: {offered or 'none'}")
 
 
 def ask_to_authenticate(message: bytes) -> bytes:
@@ -44,7 +44,7 @@ def read_authenticated(answer: bytes) -> bytes:
     words = Words(answer)
     error, why = words.int16(), words.text()
     if error:
-        raise Refused(why or f"the login failed (Kafka's error {error})")
+        raise Refused(why or f"authentication failed (Kafka error {error})")
     return words.skip(max(0, words.int32()))
 
 
@@ -63,7 +63,7 @@ def _scram(name: str, user: str, password: str, nonce: str) -> Login:
     fields = _fields(challenge)
     salt, iterations = base64.b64decode(fields.get("s", "")), fields.get("i", "")
     if not fields.get("r", "").startswith(nonce) or not iterations.isdecimal() or int(iterations) > ITERATIONS_MAX:
-        raise Refused("the broker's answer to the login is none of SCRAM")
+        raise Refused("the broker sent an invalid SCRAM response")
     salted = hashlib.pbkdf2_hmac(name, password.encode(), salt, int(iterations))
     client_key = hmac.digest(salted, b"Client Key", name)
     last = f"c={CHANNEL},r={fields['r']}"
@@ -73,7 +73,7 @@ def _scram(name: str, user: str, password: str, nonce: str) -> Login:
     final = (yield f"{last},p={base64.b64encode(proof).decode()}".encode()).decode()
     expected = hmac.digest(hmac.digest(salted, b"Server Key", name), signed, name)
     if not hmac.compare_digest(base64.b64encode(expected), _fields(final).get("v", "").encode()):
-        raise Refused("the broker does not know the user's password itself: it may be another one")
+        raise Refused("the broker's SCRAM signature is invalid: the server may not be the expected broker")
 
 
 def _fields(message: str) -> dict[str, str]:

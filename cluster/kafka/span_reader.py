@@ -60,7 +60,9 @@ def read_spans(
                     del left[place]
                     consumer.incremental_unassign([TopicPartition(*place)])
             if left and time.monotonic() - heard_at > silence_s:
-                raise Unavailable(f"{len(left)} partitions of {next(iter(left))[0]} gave nothing for {silence_s:g} s")
+                raise Unavailable(
+                    f"{len(left)} partitions of {next(iter(left))[0]} returned no records for {silence_s:g} s"
+                )
     finally:
         consumer.unassign()
 

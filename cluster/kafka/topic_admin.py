@@ -71,7 +71,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
             if error.args[0].code() in (KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.CLUSTER_AUTHORIZATION_FAILED):
                 raise SettingsError(
                     f"Kafka does not let {KafkaAccess.of(kafka).user} create topic {topic}: allow `create` and `describe` for "
-                    f"topics with the node's --prefix, or create all {len(missing)} for it; see docs/operate/kafka.md"
+                    f"topics with the node's --prefix, or create the {len(missing)} missing topics yourself; see docs/operate/kafka.md"
                 ) from None
             raise Unavailable(f"topic {topic} cannot be created at {kafka}: {error.args[0].str()}") from error
 
@@ -83,7 +83,9 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
     while count < min(named, COPIES_MAX):
         if time.monotonic() >= deadline:
             _log.warning(
-                "topics_get_few_copies brokers=%d named=%d: there are no more, or the others were not up", count, named
+                "topics_get_few_copies brokers=%d named=%d: no more brokers are available, so new topics get fewer replicas",
+                count,
+                named,
             )
             break
         time.sleep(AGAIN_S)
@@ -117,7 +119,7 @@ def repair_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s:
     try:
         found = admin.list_topics(timeout=timeout_s).topics
     except KafkaException as error:
-        raise Unavailable(f"topics cannot be looked at: {error}") from error
+        raise Unavailable(f"the topic metadata cannot be read from Kafka: {error}") from error
     wanted = {
         topic: with_copies(wanted_settings(topic), copies_of(found[topic]))
         for topic in topics
@@ -170,13 +172,15 @@ def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int
     deadline = time.monotonic() + timeout_s
     while not deleter.knows_leaders(offsets, deadline - time.monotonic()):
         if time.monotonic() + AGAIN_S > deadline:
-            raise Unavailable("records were not deleted: Kafka names no leader for their partitions")
+            raise Unavailable("records were not deleted: their partitions have no leader in Kafka")
         time.sleep(AGAIN_S)
     for part, future in deleter.start(offsets, deadline - time.monotonic()).items():
         try:
             future.result(max(0.0, deadline - time.monotonic()))
         except (KafkaException, TimeoutError) as error:
-            raise Unavailable(f"records of {part.topic} below {part.offset} were not deleted: {error}") from error
+            raise Unavailable(
+                f"records of {part.topic} below offset {part.offset} were not deleted: {error}"
+            ) from error
 
 
 class RecordDeleter:

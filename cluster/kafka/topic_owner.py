@@ -53,5 +53,5 @@ def _count_members(admin: AdminClient, groups: Sequence[str]) -> int:
     try:
         found = [future.result(ASK_S) for future in admin.describe_consumer_groups(list(groups)).values()]
     except (KafkaException, TimeoutError) as error:
-        raise Unavailable(f"Kafka does not say who reads the topics: {error}") from error
+        raise Unavailable(f"the consumer groups of the topics cannot be read from Kafka: {error}") from error
     return sum(len(group.members) for group in found)

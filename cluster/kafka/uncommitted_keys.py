@@ -30,7 +30,7 @@ class UncommittedKeys:
         lag = self._lag
         topics = lag.read(answer_s).keys()
         if unknown := topics - {topic for topic, _ in lag.ends}:
-            raise Unavailable(f"Kafka does not name the partitions of {min(unknown)}")
+            raise Unavailable(f"Kafka has no partition metadata for {min(unknown)}")
         spans = {place: Span(lag.committed.get(place, 0), end) for place, end in lag.ends.items()}
         try:
             pieces = read_spans(self._consumer, spans, silence_s=answer_s)
@@ -38,5 +38,5 @@ class UncommittedKeys:
         except KafkaException as error:
             raise Unavailable(f"the topics cannot be read: {error}") from error
         if len(keys) != sum(max(0, span.stop - span.first) for span in spans.values()):
-            raise Unavailable("records were deleted while they were read")
+            raise Unavailable("records were deleted while they were being read: try again")
         return frozenset(keys)

@@ -33,10 +33,14 @@ def read_state(directory: Path) -> dict[str, Any]:
     try:
         state: dict[str, Any] = {**ADDED, **json.loads(path.read_text(encoding="utf-8"))}
         if state["format"] != 1:
-            raise SettingsError(f"{path} has format {state['format']}: made by a newer version")
+            raise SettingsError(
+                f"{path} has format {state['format']}, which a newer version of Quorate wrote: upgrade Quorate"
+            )
         return state
     except OSError:
-        raise SettingsError(f"{directory} holds no local cluster: start one with `quorate up --dir`") from None
+        raise SettingsError(
+            f"there is no local cluster in {directory}: start one with `quorate up --dir {directory}`"
+        ) from None
     except (ValueError, KeyError, TypeError):
         raise SettingsError(f"{path} is damaged: move it away and run `quorate up` again") from None
 
@@ -66,7 +70,7 @@ def named(state: dict[str, Any], name: str) -> NodeState:
             found: NodeState = node
             return found
     known = ", ".join(node["name"] for node in state["nodes"])
-    raise SettingsError(f"no node {name!r} here: known are {known}")
+    raise SettingsError(f"the local cluster has no node {name!r}; its nodes are {known}")
 
 
 def is_running(node: NodeState) -> bool:
@@ -95,4 +99,4 @@ def last_words(node: NodeState) -> str:
             lines = log.read().decode(errors="replace").strip().splitlines()
     except OSError:
         lines = []
-    return f"{lines[-1] if lines else 'it said nothing'} (log: {path})"
+    return f"{lines[-1] if lines else 'no log output'} (log: {path})"

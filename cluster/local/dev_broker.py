@@ -64,9 +64,21 @@ broker.heartbeat.interval.ms=500
 
 
 class DevBroker:
-    """One broker process over one data directory. `listeners`: further ones, each with its security protocol, as in {"SCRAM": "SASL_SSL"};
-    `properties`: what they need, and anything else of server.properties. `listeners_dialled_at`: the host where clients reach them, on the
-    same ports, when a proxy stands before them. `joins`: the first broker of its cluster, which must run. `version`: of Kafka, from 3.7."""
+    """A Kafka broker process for development and tests, with its state in one directory.
+
+    The broker listens on loopback and keeps running after your program exits, unless you stop it. The first start
+    downloads Kafka and needs Java. Do not use it in production.
+
+    Args:
+        data_dir: Directory for the broker's records, configuration and log.
+        port: Client port. 0 reuses the port of an earlier run in `data_dir`, or chooses a free port.
+        heap_mb: Size of the Java heap in megabytes.
+        listeners: Additional listeners, as a mapping from name to security protocol, such as `{"SCRAM": "SASL_SSL"}`.
+        listeners_dialled_at: Host that the additional listeners advertise, for use behind a proxy on the same ports.
+        properties: Additional `server.properties` entries, which override the defaults.
+        joins: The running first broker of a cluster that this broker should join.
+        version: Kafka version, 3.7 or later.
+    """
 
     def __init__(
         self,
@@ -94,7 +106,14 @@ class DevBroker:
 
     @classmethod
     def attach(cls, data_dir: Path) -> DevBroker | None:
-        """The broker that runs over `data_dir`, also of another process; None if none does."""
+        """Find the broker that is running in a directory, even if another process started it.
+
+        Args:
+            data_dir: The broker's data directory.
+
+        Returns:
+            The broker, or None if no broker is running there.
+        """
         state = _read_state(Path(data_dir).absolute())
         process = _living(state.get("pid", 0), state.get("started_ms", 0))
         if process is None:
@@ -105,28 +124,51 @@ class DevBroker:
 
     @property
     def bootstrap(self) -> str:
+        """The broker's bootstrap address, as `host:port`."""
         return f"{_HOST}:{self.port}"
 
     def address_of(self, listener: str) -> str:
-        """ "host:port" where clients dial one of the further listeners."""
+        """Return the address at which clients reach an additional listener.
+
+        Args:
+            listener: A name from `listeners`.
+
+        Returns:
+            The address, as `host:port`.
+
+        Raises:
+            KeyError: There is no such listener.
+        """
         return f"{self._dialled_at}:{self._ports[listener]}"
 
     @property
     def pid(self) -> int | None:
-        """Its process, None while it is down."""
+        """The broker's process ID, or None if it is not running."""
         process = self._process
         return process.pid if process is not None and _is_alive(process) else None
 
     @property
     def log_path(self) -> Path:
+        """The path of the broker's log file."""
         return self._dir / "broker.log"
 
     def start(self, timeout_s: float = 60.0) -> str:
-        """Starts and waits until it serves; returns "host:port". Raises BrokerError."""
+        """Start the broker and wait until it accepts clients. Does nothing if it is already running.
+
+        Args:
+            timeout_s: Seconds to wait for startup, not counting the download of Kafka.
+
+        Returns:
+            The bootstrap address, as `host:port`.
+
+        Raises:
+            BrokerError: Java or Kafka is not available, the port or directory is in use, or the broker did not start in
+                time.
+        """
         if self.pid is not None:
             return self.bootstrap
         if DevBroker.attach(self._dir) is not None:
-            raise BrokerError(f"A broker already runs over {self._dir}: use DevBroker.attach, or stop it first.")
+            raise BrokerError(f"A broker is already running in {self._dir}: use DevBroker.attach, or stop it first.")
         _require_free(self.port)
         _require_free(self._controller_port)
         classpath, java = f"{kafka_jars(self._version)}/*", find_java()
@@ -139,21 +181,35 @@ class DevBroker:
             log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
             self._launch(java, classpath, settings)
         except OSError as error:
-            raise BrokerError(f"The broker over {self._dir} could not be started: {error}.") from None
+            raise BrokerError(f"The broker in {self._dir} could not be started: {error}.") from None
         self._wait_until_serving(deadline, log_start, timeout_s)
         return self.bootstrap
 
     def stop(self, timeout_s: float = 10.0) -> None:
-        """A clean stop, by force after `timeout_s`. Idempotent."""
+        """Shut the broker down gracefully. Does nothing if it is not running.
+
+        Args:
+            timeout_s: Seconds to wait before killing the process.
+        """
         self._signal_and_wait(signal.SIGTERM, timeout_s)
         self.kill()
 
     def kill(self) -> None:
-        """SIGKILL, as a crash; the data stay for `restart`. Idempotent."""
+        """Kill the broker with SIGKILL to simulate a crash. Its data is kept for `restart`."""
         self._signal_and_wait(signal.SIGKILL, 10.0)
 
     def restart(self, timeout_s: float = 60.0) -> str:
-        """Up again on the same port with the same data."""
+        """Stop the broker if it is running, and start it again with the same port and data.
+
+        Args:
+            timeout_s: Seconds to wait for startup.
+
+        Returns:
+            The bootstrap address, as `host:port`.
+
+        Raises:
+            BrokerError: The broker did not start.
+        """
         self.stop()
         return self.start(timeout_s)
 
@@ -209,7 +265,9 @@ class DevBroker:
             try:
                 done = subprocess.run(command, capture_output=True, timeout=_FORMAT_TIMEOUT_S, check=False)
             except subprocess.TimeoutExpired:
-                raise BrokerError(f"Formatting {self._dir} took over {_FORMAT_TIMEOUT_S:.0f} s: try again.") from None
+                raise BrokerError(
+                    f"Formatting {self._dir} took longer than {_FORMAT_TIMEOUT_S:.0f} s: try again."
+                ) from None
             if done.returncode != 0:
                 reason = _last_line(done.stderr + done.stdout)
                 raise BrokerError(f"Kafka could not format {self._dir} ({reason}): remove the directory.")
@@ -240,12 +298,14 @@ class DevBroker:
             if self.pid is None:
                 reason = _last_line(self._log_since(log_start))
                 self.kill()
-                raise BrokerError(f"Kafka ended while it started ({reason}): see {self.log_path}.")
+                raise BrokerError(f"Kafka exited during startup ({reason}): see {self.log_path}.")
             if _STARTED in self._log_since(log_start) and _accepts(self.port):
                 return
             time.sleep(_POLL_S)
         self.kill()
-        raise BrokerError(f"Kafka did not serve {self.bootstrap} within {timeout_s:.0f} s: see {self.log_path}.")
+        raise BrokerError(
+            f"Kafka did not become ready at {self.bootstrap} within {timeout_s:.0f} s: see {self.log_path}."
+        )
 
     def _log_since(self, start: int) -> bytes:
         with self.log_path.open("rb") as log:
@@ -304,7 +364,9 @@ def _is_free(port: int) -> bool:
 
 def _require_free(port: int) -> None:
     if not _is_free(port):
-        raise BrokerError(f"Port {port} is in use: stop its owner or choose another port for the broker.")
+        raise BrokerError(
+            f"Port {port} is in use: stop the process that uses it, or choose another port for the broker."
+        )
 
 
 def _accepts(port: int) -> bool:

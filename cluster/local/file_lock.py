@@ -23,7 +23,7 @@ def held_alone(path: Path, within_s: float, waits: Callable[[], None] = lambda: 
                 break
             except BlockingIOError:
                 if time.monotonic() >= deadline:
-                    raise TimeoutError(f"{path} is held by another process") from None
+                    raise TimeoutError(f"{path} is locked by another process") from None
             if not is_told:
                 is_told = True
                 waits()

@@ -57,10 +57,12 @@ def kafka_jars(version: str = KAFKA_VERSION, *, timeout_s: float = FETCH_TIMEOUT
             if not jars.is_dir():
                 _fetch_into(Path(work), jars, version, timeout_s=timeout_s)
     except TimeoutError:
-        raise BrokerError(f"Another process has been fetching Kafka for {timeout_s:.0f} s: end it.") from None
+        raise BrokerError(
+            f"Another process has been downloading Kafka for {timeout_s:.0f} s: stop it and try again."
+        ) from None
     except OSError as error:
         raise BrokerError(
-            f"Kafka's jars cannot be kept in {cache} ({error}): point $QUORATE_CACHE elsewhere."
+            f"Kafka's jars cannot be stored in {cache} ({error}): set $QUORATE_CACHE to another directory."
         ) from None
     return jars
 
@@ -70,11 +72,13 @@ def find_java() -> Path:
     try:
         return executor.find_java()
     except executor.JavaMissing as missing:
-        raise BrokerError(f"The broker cannot run here: {missing}; or set $QUORATE_KAFKA.") from None
+        raise BrokerError(
+            f"The development broker cannot run: {missing}. To use an existing broker, set $QUORATE_KAFKA."
+        ) from None
 
 
 def _say_waiting() -> None:
-    _log.warning("another process is fetching Kafka: waiting for it")
+    _log.warning("another process is downloading Kafka; waiting for it to finish")
 
 
 def _fetch_into(work: Path, jars: Path, version: str, *, timeout_s: float) -> None:
@@ -84,13 +88,15 @@ def _fetch_into(work: Path, jars: Path, version: str, *, timeout_s: float) -> No
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         raise BrokerError(
-            f"Kafka {version} did not arrive from Maven Central in {timeout_s:.0f} s: {way_out}."
+            f"Kafka {version} could not be downloaded from Maven Central within {timeout_s:.0f} s: {way_out}."
         ) from None
     if "No module named 'jgo'" in done.stderr:
-        raise BrokerError("The package jgo is missing: pip install 'quorate[broker]', or set $QUORATE_KAFKA.")
+        raise BrokerError(
+            "The package jgo is missing: install Quorate with its `broker` extra, or set $QUORATE_KAFKA to a running broker."
+        )
     if done.returncode != 0:
         reason = (done.stderr.strip().splitlines() or ["no reason given"])[-1][:200]
-        raise BrokerError(f"Kafka {version} cannot be had from Maven Central ({reason}): {way_out}.")
+        raise BrokerError(f"Kafka {version} could not be downloaded from Maven Central ({reason}): {way_out}.")
     staging = work / "all"
     staging.mkdir()
     for jar in Path(done.stdout.strip().splitlines()[-1]).rglob("*.jar"):

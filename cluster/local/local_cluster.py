@@ -48,18 +48,34 @@ LOCK_S = 90.0  # longer than one `up` takes
 
 
 class LocalClusterError(QuorateError):
-    """A process of the cluster did not start; the text says where its log is."""
+    """A local cluster could not be started. If a process failed, the message includes the path of its log."""
 
 
 class LocalCluster:
-    """`up` continues what it finds in `directory`; the number of nodes and the ports stay as first chosen. `web`: each has a page.
+    """A cluster of node processes and a Kafka broker on this machine, as started by `quorate up`.
 
-    `voters`: so many of them, the first ones, are members; the others follow without a vote. 0: all are members.
+    The processes keep running after your program exits, unless you call `down`. If `directory` already holds a cluster,
+    `up` resumes it with its original nodes, ports and settings. Only `handlers` and `kafka_config` can be changed
+    later.
 
-    For a proxy between the nodes: `peer_host` is where they dial one another, on the port that each has on loopback, and
-    `kafka_by_node` the address of Kafka for each of them, in their order. `environment(name)`: more variables for a node.
-
-    `take_over_topics` is the node setting of that name. It applies to this start only and is not remembered."""
+    Args:
+        directory: Directory for the cluster's description, data and logs.
+        nodes: Number of nodes, which are named `node1`, `node2` and so on.
+        handlers: Modules that declare the handlers. A new cluster defaults to the demo handlers.
+        kafka: Bootstrap addresses of an existing Kafka cluster. None starts a `DevBroker`.
+        kafka_config: File of Kafka client properties for an existing Kafka cluster.
+        workers: Number of worker processes per node.
+        prefix: Prefix of the Kafka topic names.
+        guarantee: Delivery guarantee for handlers that do not declare one.
+        result_ttl_s: How long results are kept, in seconds.
+        web: Whether each node serves the web UI.
+        voters: Number of nodes that vote, counted from `node1`. The others are non-voting. 0 makes all nodes voters.
+        peer_host: Host at which the nodes reach each other, for use with a proxy that forwards to the same ports on
+            loopback.
+        kafka_by_node: A separate Kafka address for each node, in node order, for use with a proxy.
+        environment: A function that takes a node's name and returns additional environment variables for that node.
+        take_over_topics: The node setting of the same name. It applies to this start only and is not saved.
+    """
 
     def __init__(
         self,
@@ -98,7 +114,17 @@ class LocalCluster:
 
     @classmethod
     def attach(cls, directory: Path | str) -> LocalCluster:
-        """The cluster that `up` made there. Raises `SettingsError` when there is none."""
+        """Open an existing local cluster, whether or not it is running.
+
+        Args:
+            directory: The cluster's directory.
+
+        Returns:
+            The cluster, with its saved settings.
+
+        Raises:
+            SettingsError: The directory holds no cluster, or its description cannot be read.
+        """
         state = read_state(Path(directory))
         return cls(
             directory,
@@ -114,14 +140,29 @@ class LocalCluster:
         )
 
     def plan(self) -> dict[str, Any]:
-        """Chooses names and ports and starts nothing; `up` keeps to them. Returns the description."""
+        """Choose and save the names and ports that `up` will use, without starting anything.
+
+        Returns:
+            The cluster's description, as from `describe`.
+        """
         with self._locked():
             return description_of(self._load_or_plan())
 
     def up(self, timeout_s: float = READY_S) -> dict[str, Any]:
-        """Starts what is missing; returns the description when every node is ready. Raises `LocalClusterError`.
+        """Start the broker and any nodes that are not running, and wait until every node is ready.
 
-        `timeout_s`: for the broker, once Kafka was fetched, and as long again for the nodes."""
+        Args:
+            timeout_s: Seconds to wait for the broker, and again for the nodes. The download of Kafka is not counted.
+
+        Returns:
+            The cluster's description, as from `describe`.
+
+        Raises:
+            LocalClusterError: A process failed to start, the cluster is running with other handlers, or the system is
+                not Linux.
+            SettingsError: The directory cannot be used.
+            Unavailable: A node was not ready in time, or another command is using the directory.
+        """
         if (why := needs_linux("a cluster on this machine")) is not None:
             raise LocalClusterError(why)
         with self._locked():
@@ -138,23 +179,47 @@ class LocalCluster:
             return description_of(state)
 
     def without_effect(self, chosen: Mapping[str, object]) -> list[str]:
-        """A sentence for each option that the cluster in this directory was made without. `chosen`: by its name."""
+        """Find the options that will be ignored because the existing cluster was created with other values.
+
+        Args:
+            chosen: The requested values by option name, such as `{"nodes": 5}`.
+
+        Returns:
+            One warning message for each ignored option.
+        """
         if not (self.directory / "cluster.json").exists():
             return []
         state = read_state(self.directory)
         made = {**state, "nodes": len(state["nodes"])}
         return [
-            f"--{name} {value} has no effect: the cluster in {self.directory} was made with {made[name]}; give another --dir"
+            f"--{name} {value} has no effect: the cluster in {self.directory} was created with {made[name]}; use another --dir"
             for name, value in chosen.items()
             if value != made[name]
         ]
 
     def describe(self) -> dict[str, Any]:
-        """The object that `up --json` prints."""
+        """Describe the cluster's broker and nodes.
+
+        Returns:
+            The object that `quorate up --json` prints.
+
+        Raises:
+            SettingsError: The directory holds no cluster.
+        """
         return description_of(read_state(self.directory))
 
     def down(self) -> list[str]:
-        """Ends nodes, then the broker; returns the names of what was running. Data stays."""
+        """Stop the nodes, and then the broker if the cluster has its own. All data is kept.
+
+        A node that has not shut down after 15 seconds is killed.
+
+        Returns:
+            The names of the nodes that were running, followed by `"kafka"` if the broker was stopped.
+
+        Raises:
+            SettingsError: The directory holds no cluster.
+            Unavailable: Another command is using the directory.
+        """
         with self._locked():
             state = read_state(self.directory)
             running = [node for node in state["nodes"] if is_running(node)]
@@ -178,7 +243,14 @@ class LocalCluster:
             return ended
 
     def kill(self, name: str) -> None:
-        """SIGKILL to this node's process, as a crash would; returns when it is gone."""
+        """Kill a node with SIGKILL to simulate a crash, and wait for it to exit.
+
+        Args:
+            name: The node's name, such as `node1`.
+
+        Raises:
+            SettingsError: There is no such node.
+        """
         node = named(read_state(self.directory), name)
         if is_running(node):
             process = process_of(node)
@@ -187,31 +259,63 @@ class LocalCluster:
         self._reap()
 
     def restart_node(self, name: str, *, timeout_s: float) -> None:
-        """Ends its process as an orchestrator would, and starts it again; does not wait for it to be ready. Raises `Unavailable`."""
+        """Shut a node down gracefully with SIGTERM and start it again, without waiting for it to be ready.
+
+        Args:
+            name: The node's name.
+            timeout_s: Seconds to wait for the old process to exit.
+
+        Raises:
+            SettingsError: There is no such node.
+            Unavailable: The node did not exit in time.
+        """
         node = named(read_state(self.directory), name)
         deadline = time.monotonic() + timeout_s
         if is_running(node):
             send(process_of(node), signal.SIGTERM)
         while is_running(node):
             if time.monotonic() >= deadline:
-                raise Unavailable(f"node {name} did not end within {timeout_s:g} s")
+                raise Unavailable(f"node {name} did not exit within {timeout_s:g} s")
             time.sleep(LOOK_S)
         self._reap()
         self.start_node(name)
 
     def await_end(self, name: str, *, timeout_s: float) -> int | None:
-        """The exit code of a node that was told to end; None when it was not started here. Raises `Unavailable`."""
+        """Wait for a node to exit.
+
+        Args:
+            name: The node's name.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The exit status, or None if the node's process is not a child that this object still tracks.
+
+        Raises:
+            SettingsError: There is no such node.
+            Unavailable: The node did not exit in time.
+        """
         node = named(read_state(self.directory), name)
         for child in self._children:
             if child.pid == node["pid"]:
                 try:
                     return child.wait(timeout_s)
                 except subprocess.TimeoutExpired:
-                    raise Unavailable(f"node {name} did not end within {timeout_s:g} s") from None
+                    raise Unavailable(f"node {name} did not exit within {timeout_s:g} s") from None
         return None
 
     def start_node(self, name: str) -> int:
-        """Starts it again after `kill`, without waiting for it to be ready; returns its pid."""
+        """Start a node if it is not running, without waiting for it to be ready.
+
+        Args:
+            name: The node's name.
+
+        Returns:
+            The node's process ID.
+
+        Raises:
+            SettingsError: There is no such node.
+            Unavailable: Another command is using the directory.
+        """
         with self._locked():
             state = read_state(self.directory)
             node = named(state, name)
@@ -221,7 +325,7 @@ class LocalCluster:
             return int(node["pid"])
 
     def leave(self) -> None:
-        """The processes go on without this object; for commands that end after `up`."""
+        """Detach from the node processes, so that your program can exit without a warning while they keep running."""
         for child in self._children:
             child.returncode = 0  # else Popen complains about a process that is meant to outlive us
         self._children.clear()
@@ -270,8 +374,8 @@ class LocalCluster:
         if wanted and wanted != state["handlers"]:
             if any(map(is_running, state["nodes"])):
                 raise LocalClusterError(
-                    f"the cluster in {self.directory} runs with the handlers {','.join(state['handlers'])}: "
-                    f"`quorate down --dir {self.directory}` first, then start it with others"
+                    f"the cluster in {self.directory} is already running with the handlers {','.join(state['handlers'])}: "
+                    f"to change them, stop it first with `quorate down --dir {self.directory}`"
                 )
             state["handlers"], state["cwd"] = wanted, str(Path.cwd())
             self._save(state)
@@ -322,10 +426,10 @@ class LocalCluster:
                 for node in missing:
                     if not is_running(node):
                         self._reap()
-                        raise LocalClusterError(f"{node['name']} ended while starting: {last_words(node)}")
+                        raise LocalClusterError(f"{node['name']} exited during startup: {last_words(node)}")
                 if time.monotonic() >= deadline:
                     names = ", ".join(node["name"] for node in missing)
-                    raise Unavailable(f"{names} not ready in time: {last_words(missing[0])}")
+                    raise Unavailable(f"{names} did not become ready in time: {last_words(missing[0])}")
                 time.sleep(LOOK_S)
 
     def _save(self, state: dict[str, Any]) -> None:
@@ -346,7 +450,7 @@ class LocalCluster:
                 self.directory.mkdir(parents=True, exist_ok=True)
                 held.enter_context(held_alone(self.directory / "cluster.lock", LOCK_S))
             except TimeoutError:
-                raise Unavailable(f"another command works in {self.directory}: try later") from None
+                raise Unavailable(f"another command is using {self.directory}: try again later") from None
             except OSError as error:
                 raise SettingsError(f"--dir {self.directory} cannot be used: {error.strerror}") from None
             yield

@@ -56,7 +56,7 @@ class Cancels:
         except NoQuorum as error:
             raise Unavailable(f"nothing was cancelled: {error}") from error
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"it may have been cancelled, ask again: {error}") from error
+            raise Unavailable(f"the tasks may or may not have been cancelled, so cancel them again: {error}") from error
         return number
 
     def _await_others(self, number: int, timeout_s: float) -> list[int]:
@@ -77,7 +77,9 @@ class Cancels:
         try:
             self._keys.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"nobody runs these tasks, but they are not marked yet, ask again: {error}") from error
+            raise Unavailable(
+                f"no node will run these tasks, but they are not yet marked as cancelled, so cancel them again: {error}"
+            ) from error
         self._history.cancelled(keys)
 
     def _known(self, keys: Sequence[int]) -> list[Known]:

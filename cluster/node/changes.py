@@ -37,7 +37,7 @@ def ledger_errors(shows_it: str) -> Iterator[None]:
     except RefusedByLedger as error:
         raise Refused(str(error)) from error
     except (ConsensusError, TimeoutError) as error:
-        raise Unavailable(f"it may have been changed, look at `{shows_it}`: {error}") from error
+        raise Unavailable(f"the change may or may not have been applied; check with `{shows_it}`: {error}") from error
 
 
 class OperatorChanges:
@@ -50,12 +50,12 @@ class OperatorChanges:
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable("nothing was changed: no majority of the group answered in time") from error
+            raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
     def limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> None:
         """Returns when it governs this node."""
         if verb not in tuple(Verb):
-            raise Refused(f"a limit cannot be {verb[:20]!r}: use one of {', '.join(Verb)}")
+            raise Refused(f"unknown limit action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
         with ledger_errors("quorate limit list"):
             who = who or "unknown"
@@ -116,11 +116,13 @@ class OperatorChanges:
             if found is None or not found.open:
                 return
             if found.node != node:
-                raise Refused(f"session {session} is of {found.node}, not of {node}")
+                raise Refused(f"session {session} belongs to {found.node}, not to {node}")
             if node not in self._keys.away():
-                raise Refused(f"{node} has a link to this node: it lives")
+                raise Refused(f"cannot close the session: {node} is still connected")
             if not is_refused(node):
-                raise Refused(f"{node} does not refuse connections: it may live")
+                raise Refused(
+                    f"cannot close the session: {node} does not refuse connections, so it may still be running"
+                )
             self._keys.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"session {session} of {node} may still be open: {error}") from error

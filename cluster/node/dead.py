@@ -75,13 +75,13 @@ class DeadTasks:
         """Raises `Refused`, `Unavailable`. What was settled before is left alone, and said to be so where it is named. So is what was
         submitted since the first page, as the retries of these calls that died again: the cursor carries that time."""
         if verb not in tuple(Verb):
-            raise Refused(f"a dead task cannot be {verb[:20]!r}: use one of {', '.join(Verb)}")
+            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
         place, _, began = cursor.partition("@")
         began_ms = int(began) if began.isdecimal() else int(time.time() * 1000)
         found = self._look(chosen, place, limit, timeout_s, submitted_before_ms=began_ms)
         done = [
-            SettledView(key=one.view.key, place=one.view.place, error=f"was dealt with: {one.view.settled}")
+            SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
             for one in found.found
             if one.view.settled
         ]
@@ -111,14 +111,16 @@ class DeadTasks:
         self, chosen: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
     ) -> _Slice:
         if chosen.outcome not in ("", *FINAL_FAILURES):
-            raise Refused(f"outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+            raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         if cursor and parse_place(cursor) is None:
-            raise Refused(f"{cursor[:40]!r} is no cursor: begin with an empty one")
+            raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
         named = [place for text in chosen.places if (place := parse_place(text)) is not None]
         if len(named) < len(chosen.places):
-            raise Refused("a place in the dead topic is PARTITION:OFFSET")
+            raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
         if not self._results.has_read_all_dead(min(timeout_s, ASK_S)):
-            raise Unavailable("this node has not read the whole dead topic yet: ask again, or another node")
+            raise Unavailable(
+                "this node has not finished reading the dead-letter queue: try again, or use another node"
+            )
         self._await_marks(min(timeout_s, ASK_S))
         until = time.monotonic() + min(SLICE_S, timeout_s / 2)
         search = DeadSearch(
@@ -184,7 +186,7 @@ class DeadTasks:
         """Topic and record of its retry, or why there is none."""
         envelope = one.envelope
         if envelope is None:
-            return f"the record at {one.view.place} is no task, it can only be discarded: {one.view.error}"
+            return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
         envelope = replace(envelope, handler=self._submits.new_name(envelope.handler))
         topic = self._submits.topic_for(envelope.handler, envelope.kind, one.priority, 1)
         if isinstance(topic, Submitted):
@@ -221,7 +223,9 @@ class DeadTasks:
                 key=one.view.key,
                 place=one.view.place,
                 new_key=new_key,
-                error="" if reason is None else f"Kafka did not take its settlement ({reason}): run it again",
+                error=""
+                if reason is None
+                else f"Kafka did not record the retry or discard ({reason}): run the command again",
             )
             for (one, new_key), reason in zip(settled, reasons, strict=True)
         ]

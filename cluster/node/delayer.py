@@ -150,7 +150,7 @@ class Delayer:
         # The library cuts off what is less than a millisecond, and would not wait at all.
         first = self._consumer.poll(math.ceil(wait_s * 1000) / 1000)
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
-            log.warning("clock_jumped by_s=%.3f: delayed tasks are due by the new time", jumped_s)
+            log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
         if time.monotonic() >= self._next_tick:
             instructions = self._flow.tick(self._now_ms())  # before what has come: that may be much
             if instructions:

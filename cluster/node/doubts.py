@@ -60,15 +60,17 @@ class Doubts:
     def resolve(self, keys: Sequence[int], decision: str, *, who: str, timeout_s: float) -> list[ResolvedView]:
         """Raises `Refused`, `Unavailable`. Safe to repeat: what was decided so before is no error."""
         if decision not in WORDS:
-            raise Refused(f"a key in doubt cannot be {decision[:20]!r}: say executed or retry")
+            raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
         try:
             decided = set(self._keys.resolve(sorted(set(keys)), WORDS[decision], timeout_s=timeout_s))
         except NoQuorum as error:
-            raise Unavailable(f"nothing was decided: {error}") from error
+            raise Unavailable(f"nothing was resolved: {error}") from error
         except RefusedByLedger as error:
-            raise Refused(f"nothing was decided: {error}") from error
+            raise Refused(f"nothing was resolved: {error}") from error
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"it may have been decided, look at `quorate doubt list`: {error}") from error
+            raise Unavailable(
+                f"the tasks may or may not have been resolved; check with `quorate doubt list`: {error}"
+            ) from error
         if decided:
             with self._lock:
                 self.counters[f"doubt_resolved_{decision}"] += len(decided)
@@ -87,7 +89,9 @@ class Doubts:
         """Says aloud when more keys are in doubt than before, and when none is left. By one thread, now and then."""
         count = self._keys.statistics().in_doubt_count
         if count > self._logged:
-            _log.error("keys_in_doubt count=%d: their effects are unknown, see `quorate doubt list` and decide", count)
+            _log.error(
+                "keys_in_doubt count=%d: it is unknown whether these tasks took effect; see `quorate doubt list`", count
+            )
         elif self._logged and not count:
             _log.info("no_key_in_doubt")
         self._logged = count
@@ -117,7 +121,8 @@ class Doubts:
         if count > self._logged_overtaken:
             newest = self._keys.double_effects()[self._logged_overtaken - count :][-LOGGED_KEYS_MAX:]
             _log.warning(
-                "possible_double_effects count=%d newest=%s: marked when others had the key, see `quorate doubt overtaken`",
+                "possible_double_effects count=%d newest=%s: these tasks finished after another session had taken them over; "
+                "see `quorate doubt overtaken`",
                 count,
                 ",".join(str(one.key) for one in newest),
             )
@@ -128,12 +133,12 @@ class Doubts:
         outcome, claim = self._keys.outcome(key), self._keys.claim_of(key)
         if outcome is not None:
             is_so = decision == "executed" and outcome is Outcome.DONE
-            return "" if is_so else f"key {key} is not in doubt: it is executed, as {outcome}"
+            return "" if is_so else f"key {key} is not in doubt: the task has finished as {outcome}"
         if claim is None:
-            return f"key {key} is not in doubt: nobody has claimed it"
+            return f"key {key} is not in doubt: no node has claimed it"
         if claim.state is ClaimState.RELEASED:
-            return "" if decision == "retry" else f"key {key} is not in doubt any more: it waits to run again"
-        return f"key {key} is not in doubt: session {claim.session} has it, attempt {claim.attempt}"
+            return "" if decision == "retry" else f"key {key} is no longer in doubt: the task is waiting to run again"
+        return f"key {key} is not in doubt: session {claim.session} has claimed it for attempt {claim.attempt}"
 
     def _await_ledger(self, timeout_s: float) -> None:
         """What any node was told is known here too; without a majority, what this node knows."""

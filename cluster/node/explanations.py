@@ -56,9 +56,9 @@ class Explanations:
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Raises `Refused`, `Unavailable`."""
         if not 0 < key < 2**63:
-            raise Refused(f"{key} is no key of a task")
+            raise Refused(f"{key} is not a valid task key")
         if abs(utc_offset_s) > OFFSET_MAX_S:
-            raise Refused(f"utc_offset_s is {utc_offset_s}: no clock is a day away from UTC")
+            raise Refused(f"utc_offset_s must be between -{OFFSET_MAX_S} and {OFFSET_MAX_S}, not {utc_offset_s}")
         deadline = time.monotonic() + timeout_s
         [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
         facts = TaskFacts(status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._keys.leader() is not None)

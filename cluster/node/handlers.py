@@ -70,7 +70,7 @@ class NodeHandlers:
             try:
                 each.promises(default=self._guarantee)
             except HandlerError as error:
-                raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', and {error}") from error
+                raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', but {error}") from error
 
     def let_workers_in(self) -> None:
         """Remote ones, if the settings say where."""
@@ -141,7 +141,7 @@ class NodeHandlers:
         if not chosen:
             names = ", ".join(source.name for source in known) or "none"
             raise Refused(
-                f"no source of handlers that can be reloaded is named {name!r} on node {self._name}; there are: {names}"
+                f"node {self._name} has no reloadable handler source named {name!r}; its reloadable sources: {names}"
             )
         for source in chosen:
             self.load(source.again())

@@ -31,7 +31,7 @@ class KeyBlocks:
         drawn: list[int] = []
         deadline = time.monotonic() + timeout_s
         if not self._lock.acquire(timeout=timeout_s):
-            raise TimeoutError("others wait for keys too")
+            raise TimeoutError("timed out behind other submits that are waiting for keys")
         try:
             while len(drawn) < count:
                 if not self._free:

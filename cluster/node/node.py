@@ -48,7 +48,22 @@ _log = logging.getLogger(__name__)
 
 
 class Node(NodeAnswers):
-    """`start` raises `Unavailable`, `SettingsError` or the errors of the parts."""
+    """A Quorate node that runs inside your process.
+
+    It joins the Raft group, consumes tasks from Kafka and runs them in worker processes. Call `start` first. The
+    methods that submit tasks, report state or make changes are thread-safe. Applications normally reach them through
+    `Client`.
+
+    Args:
+        settings: The node's configuration.
+
+    Attributes:
+        failed: A `threading.Event` that is set after a fatal error. Call `stop` when it is set.
+        failure: The first fatal error, or None.
+
+    Raises:
+        SettingsError: A setting is invalid, or the system is not Linux.
+    """
 
     def __init__(self, settings: NodeSettings) -> None:
         if (why := needs_linux("a node")) is not None:
@@ -116,6 +131,15 @@ class Node(NodeAnswers):
         )
 
     def start(self) -> None:
+        """Open the ledger, create any missing topics, load the handlers and start consuming tasks.
+
+        The node may not be ready yet when this method returns; see `why_not_ready`. Errors from opening the ledger or
+        loading the handlers are raised unchanged.
+
+        Raises:
+            SettingsError: The configuration cannot be used, for example because Kafka rejects the node's credentials.
+            Unavailable: Kafka did not respond in time.
+        """
         core, settings = self._core, self._settings
         try:
             core.keys.start()
@@ -163,7 +187,13 @@ class Node(NodeAnswers):
             _log.warning("no_history_of_tasks topic=%s why=%s", topic, error)
 
     def stop(self, grace_s: float = 10.0) -> None:
-        """Stops fetching, lets running tasks finish within `grace_s`, commits, leaves. Idempotent."""
+        """Shut the node down gracefully. Further calls do nothing.
+
+        The node stops fetching tasks, lets running tasks finish, commits its offsets and leaves its consumer groups.
+
+        Args:
+            grace_s: Seconds that running tasks get to finish.
+        """
         with self._stop_once:
             if self._is_stopping.is_set():
                 return
@@ -184,11 +214,15 @@ class Node(NodeAnswers):
 
     @property
     def has_started(self) -> bool:
-        """Before, only `why_not_ready` may be asked."""
+        """Whether `start` has completed. Until then, `why_not_ready` is the only query that you may call."""
         return self._is_started.is_set()
 
     def why_not_ready(self) -> str:
-        """ "" for a node that takes work; it says nothing about others."""
+        """Report whether this node can consume tasks, regardless of the state of other nodes.
+
+        Returns:
+            The reason why the node is not ready, or an empty string if it is ready.
+        """
         if self.failed.is_set():
             return f"it failed: {self.failure}"
         if self._is_stopping.is_set():
@@ -198,9 +232,13 @@ class Node(NodeAnswers):
         return self._parts.trouble()
 
     def fail(self, error: BaseException) -> None:
-        """Any thread: without what it was broken by, this node must not go on."""
+        """Record a fatal error and set `failed`. This can be called from any thread, and does not stop the node.
+
+        Args:
+            error: The error. Only the first one is kept in `failure`.
+        """
         if self.failure is None:
             self.failure = error
             if isinstance(error, OUR_FAULTS):
-                _log.error("node_broke: this is a fault of Quorate, please report it with these lines", exc_info=error)
+                _log.error("node_broke: this is a bug in Quorate; please report it with this traceback", exc_info=error)
         self.failed.set()

@@ -163,11 +163,11 @@ class Submits:
 
     def reserve(self, count: int, *, timeout_s: float) -> range:
         if not 1 <= count <= RESERVE_KEYS_MAX:
-            raise Unavailable(f"{count} keys at once: ask for 1 to {RESERVE_KEYS_MAX}")
+            raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {RESERVE_KEYS_MAX}")
         try:
             return self._keys.reserve(count, timeout_s=self._may_give_keys(timeout_s))
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"no keys: {error}") from error
+            raise Unavailable(f"cannot reserve keys: {error}") from error
 
     def topic_for(self, handler: str, kind: str, priority: str, count: int) -> str | Submitted:
         """Where `count` tasks of this sort are to be stored now, or why they are not taken."""
@@ -348,16 +348,16 @@ class Submits:
         deadline = time.monotonic() + timeout_s
         if not self._may_draw(timeout_s):
             raise Unavailable(
-                "no keys for new tasks: a majority of the nodes has not yet said whose the topics in Kafka are"
+                "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
             )
         try:
             return self._blocks.draw(count, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"no keys for new tasks: {error}") from error
+            raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 
     def _may_give_keys(self, timeout_s: float) -> float:
         """-> what is left of the time. Raises `TimeoutError`."""
         deadline = time.monotonic() + timeout_s
         if not self._may_draw(timeout_s):
-            raise TimeoutError("no majority of the nodes has yet said whose the topics in Kafka are")
+            raise TimeoutError("a quorum has not yet confirmed that this cluster owns the Kafka topics")
         return max(0.0, deadline - time.monotonic())

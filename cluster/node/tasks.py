@@ -28,7 +28,7 @@ NOTHING = encode_value(None)  # what a handler that returned None stored
 IN_HAND_MAX = 100_000
 NEWS_OLD_S = 10.0  # what a node said before that is no word on its tasks any more
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
-NOT_LOOKED_THROUGH = "it may be delayed: not all that is could be looked through in time, ask again"
+NOT_LOOKED_THROUGH = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
@@ -92,7 +92,7 @@ class NodeTasks:
                 error = self._results.error(key)
                 if error is None and self._knows_all(asked, timeout_s):
                     error = self._results.error(key)
-                reason, classes = error or ("reason no longer kept", ())
+                reason, classes = error or ("the reason is no longer stored", ())
                 return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
 
     def _with_result(self, done: TaskStatus, asked: _Asked, timeout_s: float) -> TaskStatus:

@@ -32,7 +32,7 @@ def adjust_topics(settings: NodeSettings, count_nodes: Callable[[], int], stoppi
             _log.warning("topics_not_looked_at why=%s", error)
             return
         except Unavailable as error:
-            _log.log(level, "topics_not_looked_at why=%s; it is done when Kafka answers", error)
+            _log.log(level, "topics_not_looked_at why=%s; the topics will be checked when Kafka responds", error)
             level = logging.DEBUG
             stopping.wait(AGAIN_S)
 
@@ -43,5 +43,8 @@ def _adjust(settings: NodeSettings, count_nodes: Callable[[], int]) -> None:
     if settings.history_mb:
         keep_bytes(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
     if copies == 1 and settings.acks == "all":
-        _log.warning("acks_all_of_one_copy: a broker that is lost takes tasks with it; see docs/operate/topics.md")
+        _log.warning(
+            "acks_all_of_one_copy: the topics have only one replica, so losing a broker loses tasks even with --acks all; "
+            "see docs/operate/topics.md"
+        )
     add_partitions(kafka, task_topics(prefix), nodes=count_nodes())

@@ -87,7 +87,7 @@ class NodeViews:
         executor = self._executor.statistics()
         told = {peer: decode_news(status) for peer, (_, status) in self._keys.peer_status().items()}
         settings, ends = self._settings, self._keys.certificate_ends
-        of_ledger = "it knows no leader" if ledger.leader is None else "it has no session with the ledger"
+        of_ledger = "it is not connected to a leader" if ledger.leader is None else "it has no open ledger session"
         why_not_ready = self._why_not_ready() or ("" if ledger.ready else of_ledger)
         return NodeView(
             name=settings.name,

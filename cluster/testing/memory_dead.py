@@ -30,7 +30,7 @@ class MemoryDead:
     def settle(self, verb: str, chosen: DeadFilter, *, who: str, tasks: MemoryTasks) -> SettledPage:
         """Those to be retried are new `tasks`."""
         if verb not in tuple(Verb):
-            raise Refused(f"a dead task cannot be {verb[:20]!r}: use one of {', '.join(Verb)}")
+            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         looked = len(self._records)
         views = [self._settle(Verb(verb), one, who, tasks) for one in self._find(chosen)]
         return SettledPage(tasks=tuple(views), cursor="", looked=looked, total=looked)
@@ -38,7 +38,7 @@ class MemoryDead:
     def _settle(self, verb: Verb, one: FoundDead, who: str, tasks: MemoryTasks) -> SettledView:
         view, new_key = one.view, 0
         if view.settled:
-            return SettledView(key=view.key, place=view.place, error=f"was dealt with: {view.settled}")
+            return SettledView(key=view.key, place=view.place, error=f"already resolved: {view.settled}")
         if verb is Verb.RETRY and one.envelope is not None:
             new_key = self._ledger.reserve(1).start
             tasks.store(new_key, encode_envelope(retry_of_dead(one.envelope, view.key, self._now_ms())), one.priority)
@@ -51,7 +51,7 @@ class MemoryDead:
 
     def _find(self, chosen: DeadFilter) -> list[FoundDead]:
         if chosen.outcome not in ("", *FINAL_FAILURES):
-            raise Refused(f"outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+            raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         search = DeadSearch(
             chosen=chosen,
             limit=len(self._records),

@@ -297,7 +297,7 @@ def test_what_is_superseded_or_executed_completes(kind: ClaimKind) -> None:
 def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> None:
     for kind, after in ((ClaimKind.RECOVER, 0), (ClaimKind.GO, 1)):
         flow = Flow(record(terms=MOST, after=after))
-        why = "abandoned: attempt 2 is not begun: one before it may have run"
+        why = "abandoned: attempt 2 was not started, because an earlier attempt may have run"
         assert flow.hear(claimed(kind, 2)) == [
             StoreDead(key=1, attempt=2, reason=why, error=why, outcome=Outcome.ABANDONED)
         ]

@@ -177,7 +177,9 @@ def test_values_travel_and_come_back_as_they_are_sent(client: Client) -> None:
 
 def test_a_task_that_fails_to_the_end_is_dead_with_its_last_error(client: Client) -> None:
     handle = client.submit("contract_fails")
-    with pytest.raises(TaskDead, match="3 attempts failed; the last: ConnectionError: no, not at attempt 3") as raised:
+    with pytest.raises(
+        TaskDead, match="3 attempts failed; last error: ConnectionError: no, not at attempt 3"
+    ) as raised:
         handle.result(WITHIN_S)
     assert "in contract_fails\n" in str(raised.value)
     assert raised.value.was(ConnectionError)
@@ -248,7 +250,7 @@ def test_what_no_node_takes_is_refused_in_the_same_words(
 
 def test_a_call_that_does_not_fit_its_handler_is_refused(client: Client) -> None:
     with pytest.raises(
-        Refused, match=r"contract_double\(number\) cannot be called like this: missing a required argument"
+        Refused, match=r"contract_double\(number\) cannot be called with these arguments: missing a required argument"
     ):
         client.submit("contract_double")
     with pytest.raises(Refused, match=r"contract_echo\(.*\) has no parameter 'countdown': did you mean"):
@@ -374,7 +376,7 @@ def test_dead_tasks_are_found_and_tried_anew(client: Client, tmp_path: Path) -> 
     (settled,) = [one for page in client.settle_dead("retry", chosen) for one in page.tasks]
     assert client.result(settled.new_key, WITHIN_S) == "well"
     (again,) = [one for page in client.settle_dead("retry", chosen) for one in page.tasks]
-    assert again.error.startswith("was dealt with")
+    assert again.error.startswith("already resolved")
 
 
 @pytest.mark.parametrize(("is_paid", "notes"), [(True, ["paid"]), (False, ["tried", "paid"])])
@@ -424,7 +426,7 @@ def test_what_ended_is_found_in_the_history_the_newest_first(world: World, clien
 
     # Then
     assert [(run.state, run.attempt) for run in runs] == [("dead", 3), ("failed", 2), ("failed", 1)]
-    assert runs[0].error == "3 attempts failed; the last: ConnectionError: no, not at attempt 3"
+    assert runs[0].error == "3 attempts failed; last error: ConnectionError: no, not at attempt 3"
     assert runs[1].ended_ms <= runs[1].again_ms <= runs[0].ended_ms
     assert found(limit=1, handler="contract_fails") == runs, "by pages of one run"
     (done,) = found(state="done")
@@ -434,7 +436,7 @@ def test_what_ended_is_found_in_the_history_the_newest_first(world: World, clien
     assert found(until_ms=runs[2].ended_ms, state="failed") == []
     with pytest.raises(Refused, match="state 'lost': use one of done, failed, dead"):
         found(state="lost")
-    with pytest.raises(Refused, match="'there' is no cursor"):
+    with pytest.raises(Refused, match="'there' is not a valid cursor"):
         next(iter(client.history(cursor="there")))
 
 
@@ -454,7 +456,7 @@ def test_a_task_is_explained_from_its_submit_to_its_end(world: World, client: Cl
     assert [run.attempt for run in dead.runs] == [3, 2, 1]
     assert [why.code for why in retried.whys] == ["retrying"]
     assert "attempt 1 failed: RetryLater" in retried.whys[0].sentence
-    assert "It runs again at" in retried.whys[0].sentence
+    assert "The next attempt is at" in retried.whys[0].sentence
     assert (delayed.handler, [why.code for why in delayed.whys]) == ("contract_double", ["delayed"])
     assert [why.code for why in client.explain(2**62).whys] == ["unknown"]
     client.cancel([late.key, far.key])
@@ -482,7 +484,7 @@ def test_schedules_fire_are_shown_and_changed(world: World, client: Client, tmp_
 def test_a_schedule_gives_its_handler_the_fire_time(client: Client, tmp_path: Path) -> None:
     name, at = uuid.uuid4().hex, datetime(2027, 1, 31, 2, tzinfo=UTC)
     arguments = {"folder": str(tmp_path)}
-    with pytest.raises(Refused, match=r"contract_fired\(folder, fire_time\) cannot be called like this"):
+    with pytest.raises(Refused, match=r"contract_fired\(folder, fire_time\) cannot be called with these arguments"):
         client.schedules.add(name, "contract_fired", arguments, at=at)
     client.schedules.add(name, "contract_fired", arguments, at=at, time_argument="fire_time")
     client.schedules.run(name).wait(WITHIN_S)
@@ -496,8 +498,8 @@ def test_a_schedule_gives_its_handler_the_fire_time(client: Client, tmp_path: Pa
     [
         ({"cron": "61 * * * *"}, "cron expression"),
         ({"cron": "@daily", "zone": "Mars"}, "unknown time zone 'Mars'"),
-        ({}, "give one of cron, every and at"),
-        ({"every_s": 0.5}, "use 1 s to 366 days"),
+        ({}, "give exactly one of cron, every and at"),
+        ({"every_s": 0.5}, "every must be 1 s to 366 days"),
     ],
 )
 def test_a_schedule_that_makes_no_sense_is_refused(client: Client, options: dict[str, Any], words: str) -> None:

@@ -145,7 +145,7 @@ def test_in_a_deploy_each_call_finds_the_node_whose_version_takes_it(mixed: Mixe
 
         # Given
         until(lambda: accepts(word="hello"), "the other version is known here", WITHIN_S)
-        with pytest.raises(Refused, match=r"greets\(path, number.*\) cannot be called like this"):
+        with pytest.raises(Refused, match=r"greets\(path, number.*\) cannot be called with these arguments"):
             client.submit("greets", str(mixed.effects), 0, wrod="hello")
         # When
         keys = [client.submit("greets", str(mixed.effects), number).key for number in range(1, 21)]

@@ -48,7 +48,7 @@ def test_it_is_found_again_and_serves_the_same_port_after_a_kill(broker: DevBrok
 
 
 def test_a_second_broker_over_the_same_directory_is_refused(broker: DevBroker, tmp_path: Path) -> None:
-    with pytest.raises(BrokerError, match="already runs"):
+    with pytest.raises(BrokerError, match="already running"):
         DevBroker(tmp_path / "broker").start()
     assert broker.pid is not None
 

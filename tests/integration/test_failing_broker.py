@@ -135,8 +135,8 @@ def test_a_reader_that_may_not_read_says_so_with_what_to_do(
         message = consumer.poll(0.1)
         assert message is None or errors.records([message]) == []
     consumer.close()
-    assert "let this node's user read the topic" in caplog.messages[0]
-    assert "let this node's user read the topic" in errors.trouble
+    assert "allow this node's Kafka user to read the topic" in caplog.messages[0]
+    assert "allow this node's Kafka user to read the topic" in errors.trouble
 
 
 @pytest.mark.parametrize(("refusal", "is_said"), [(REBALANCING, False), (GROUP_FORBIDDEN, True)])

@@ -32,11 +32,11 @@ def test_the_second_one_waits_says_so_and_takes_what_came(busy: Path, caplog: py
         timer.start()
         assert kafka_jars("0.0", timeout_s=30.0) == busy / "kafka-0.0"
         timer.join()
-    assert "another process is fetching Kafka: waiting for it" in caplog.text
+    assert "another process is downloading Kafka; waiting for it to finish" in caplog.text
 
 
 def test_it_does_not_wait_for_ever(busy: Path) -> None:
     with open(busy / "fetch.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        with pytest.raises(BrokerError, match="Another process has been fetching Kafka"):
+        with pytest.raises(BrokerError, match="Another process has been downloading Kafka"):
             kafka_jars("0.0", timeout_s=0.1)

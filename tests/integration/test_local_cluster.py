@@ -78,7 +78,7 @@ def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefi
         assert quorate(tmp_path, *up) == first, "a second up finds everything running"
         other = ("up", "--dir", folder, "--handlers", "other", "--workers", "4")
         said = quorate(tmp_path, *other, code=EXIT_FAILED)
-        assert "runs with the handlers sums" in said
+        assert "is already running with the handlers sums" in said
         assert "--workers 4 has no effect" in said
 
         key = quorate(tmp_path, "submit", "add", "--args", "[1, 2]", "--dir", folder)["key"]

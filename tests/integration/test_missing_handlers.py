@@ -100,7 +100,7 @@ def test_what_waits_and_what_still_comes_runs_under_the_new_name(left: Left) -> 
     client.wait(keys, WITHIN_S)
     assert left.runs(keys) == [1] * (TASKS + 1)
     assert (renamed.old, renamed.new, renamed.who) == ("resize", "free", "ann@desk")
-    with pytest.raises(Refused, match=r"free\(folder.*\) cannot be called like this"):
+    with pytest.raises(Refused, match=r"free\(folder.*\) cannot be called with these arguments"):
         client.submit("resize")
     limits = client.limits()
     assert [change.subject for change in limits.paused] == ["source:plugins/old"]

@@ -35,7 +35,7 @@ def test_nobody_can_say_of_a_living_node_that_its_session_is_over(
             assert one.session
             assert other.session
             for node, session, why in (
-                (one.peer, one.session, "it lives"),
+                (one.peer, one.session, "is still connected"),
                 (one.peer, other.session, f"of {other.peer}"),
             ):
                 with pytest.raises(Refused, match=why):

@@ -108,7 +108,7 @@ def test_a_node_whose_peer_was_stopped_tells_why_it_is_not_ready(kafka, topic_pr
     try:
         psutil.Process(leaving["pid"]).send_signal(signal.SIGTERM)
         with Client(staying["api"], timeout_s=WITHIN_S) as client:
-            said = [(False, "it knows no leader")]
+            said = [(False, "it is not connected to a leader")]
             until(lambda: [(view.ready, view.why_not_ready) for view in client.nodes()] == said, "it says so")
     finally:
         cluster.kill(staying["name"])

@@ -78,7 +78,7 @@ def test_after_the_last_attempt_the_dead_record_tells_all_of_them(ground: Ground
     runs = ground.runs(key)
     assert [attempt for _, attempt in runs] == [1, 2, 3, 4]
     dead = ground.dead(key)
-    assert "4 attempts failed; the last: ConnectionError: no, not at attempt 4" in dead.error
+    assert "4 attempts failed; last error: ConnectionError: no, not at attempt 4" in dead.error
     assert [(one.attempt, one.error) for one in dead.attempts] == [
         (attempt, f"ConnectionError: no, not at attempt {attempt}") for attempt in (1, 2, 3, 4)
     ]

@@ -126,7 +126,9 @@ def test_a_node_may_log_in_with_a_token(secured: SecuredKafka) -> None:
         lag.read(WITHIN_S)
         lag.close()
         assert lag.committed == {("token", 0): 4}
-        with pytest.raises(SettingsError, match=rf"refused the user '{USER}': .*check sasl\.oauthbearer"):
+        with pytest.raises(
+            SettingsError, match=rf"refused to authenticate the user '{USER}': .*check sasl\.oauthbearer"
+        ):
             connect(access(secured.token(url, secret="wrong")), WITHIN_S)
 
 
@@ -137,11 +139,11 @@ def without(properties: dict[str, str], *names: str) -> dict[str, str]:
 REFUSALS: dict[str, tuple[Callable[[SecuredKafka], dict[str, str]], str]] = {
     "password of scram": (
         lambda secured: secured.scram(password="wrong-one"),
-        f"refused the user '{USER}': Authentication failed.*; check sasl.username and sasl.password",
+        f"refused to authenticate the user '{USER}': Authentication failed.*; check sasl.username and sasl.password",
     ),
     "password of plain": (
         lambda secured: secured.plain(password="wrong-one"),
-        f"refused the user '{USER}': Authentication failed.*; check sasl.username and sasl.password",
+        f"refused to authenticate the user '{USER}': Authentication failed.*; check sasl.username and sasl.password",
     ),
     "mechanism": (lambda secured: secured.scram() | {"sasl.mechanism": "PLAIN"}, "check sasl.mechanism"),
     "authority": (lambda secured: without(secured.scram(), "ssl.ca"), "is not trusted: check that ssl.ca.location"),
@@ -152,7 +154,7 @@ REFUSALS: dict[str, tuple[Callable[[SecuredKafka], dict[str, str]], str]] = {
     "password of the key": (lambda secured: secured.mutual() | {"ssl.key.password": "wrong-one"}, "ssl.key.location"),
     "no TLS there": (
         lambda secured: secured.scram() | {"bootstrap.servers": secured.broker.bootstrap},
-        "speaks no TLS at this port: check security.protocol, which is SASL_SSL",
+        "does not use TLS on this port: check security.protocol, which is SASL_SSL",
     ),
     "unknown property": (lambda secured: secured.scram() | {"sasl.pasword": "wrong-one"}, "sasl.pasword"),
 }
@@ -203,7 +205,9 @@ def test_a_right_that_is_missing_is_named_with_what_to_do(secured: SecuredKafka)
     for done in secured.admin.create_acls(rights).values():
         done.result(WITHIN_S)
     ensure_topics(guest, ["guests"])
-    with pytest.raises(SettingsError, match=f"does not let the user '{GUEST}' read 1 groups, as guests: allow it"):
+    with pytest.raises(
+        SettingsError, match=f"does not let the user '{GUEST}' read 1 groups, for example guests: add an ACL"
+    ):
         require_rights(guest, ["guests"], ["guests"])
     lag = LagReader(guest, {"others": ["guests"]})
     with pytest.raises(Unavailable, match="the backlog cannot be read from Kafka"):
@@ -264,5 +268,5 @@ def test_a_node_with_a_wrong_password_ends_with_one_sentence(secured: SecuredKaf
         *("--handlers", "quorate.cluster.local.demo_handlers"),
     )
     assert ended.returncode == 2, ended.stderr
-    assert f"refused the user '{USER}'" in ended.stderr.splitlines()[-1]
+    assert f"refused to authenticate the user '{USER}'" in ended.stderr.splitlines()[-1]
     assert KEY_PASSWORD not in ended.stderr

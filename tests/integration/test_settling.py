@@ -128,7 +128,7 @@ def test_a_dead_task_is_retried_once_however_often_it_is_asked_for(ground: Groun
     # Then
     assert first.error == ""
     assert first.new_key > key
-    assert "was dealt with: retried" in again.error
+    assert "already resolved: retried" in again.error
     assert ground.runs(first.new_key) == 1
     assert ground.dead() == []
     [shown] = ground.dead(DeadFilter(keys=(key,)))
@@ -213,7 +213,7 @@ def test_a_record_that_is_no_task_is_listed_by_its_place_and_can_only_be_discard
     assert one.key == 0
     # When
     [retried] = ground.settle("retry", DeadFilter(places=(one.place,)))
-    assert "is no task" in retried.error
+    assert "is not a valid task" in retried.error
     assert [view.place for view in ground.dead()] == [one.place]
     [discarded] = ground.settle("discard", DeadFilter(places=(one.place,)))
     # Then
@@ -270,7 +270,7 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_pat
         # and the repeat of an answer that got lost is no error
         assert ground.client.resolve_doubts([done], "executed")[0].error == ""
         assert ground.client.resolve_doubts([undone], "retry")[0].error == ""
-        assert "is executed" in ground.client.resolve_doubts([done], "retry")[0].error
+        assert "the task has finished as done" in ground.client.resolve_doubts([done], "retry")[0].error
         counters = [ground.counted(f"doubt_resolved_{word}") for word in ("executed", "retry")]
         assert counters == [1, 1]
     ground.client.resume("handler:works")

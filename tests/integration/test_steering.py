@@ -322,8 +322,10 @@ def test_any_node_tells_how_far_a_task_is_and_what_it_wrote(steered: Steered, tm
             assert (status.progress.done, status.progress.total) == (3, 10)
             assert status.progress.note == "reading"
             (why,) = one.explain(key).whys
-            assert f"it runs on {status.node} in process " in why.sentence, "asked at the node that has it"
-            assert why.sentence.endswith("and says 3 of 10 reading")
+            assert f"the task has been running on {status.node} in process " in why.sentence, (
+                "asked at the node that has it"
+            )
+            assert why.sentence.endswith("; progress: 3 of 10 reading")
     gate.touch()
     assert steered.client.result(key, WITHIN_S) == "ended"
     view = steered.client.output(key)
@@ -428,7 +430,9 @@ def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, 
     keys = [handle.key for handle in steered.client.submit_many("turns_out_long", [(str(gate),)] * 30)]
 
     def is_told() -> bool:
-        return any("Longest runs turns_out_long" in steered.client.explain(key).whys[0].sentence for key in keys)
+        return any(
+            "The longest-running task is turns_out_long" in steered.client.explain(key).whys[0].sentence for key in keys
+        )
 
     try:
         until(

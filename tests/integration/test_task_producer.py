@@ -74,5 +74,5 @@ def test_a_full_queue_refuses_what_is_too_much_at_once(lonely: TaskProducer) -> 
     heard: queue.SimpleQueue[list[Answer]] = queue.SimpleQueue()
     lonely.send("some", [(b"key", b"")] * (PRODUCER_QUEUE_RECORDS_MAX + 3), heard.put)
     refused = heard.get(timeout=WITHIN_S)
-    assert {reason for _, reason in refused} == {"the node's queue to Kafka is full"}
+    assert {reason for _, reason in refused} == {"the node's Kafka producer queue is full"}
     assert [place for place, _ in refused] == [PRODUCER_QUEUE_RECORDS_MAX + n for n in range(3)]

@@ -264,7 +264,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     # What holds the lane of long tasks, and where
     show(page, shop, "lanes")
     page.get_by_role("row").filter(has_text="invoice").get_by_role("link", name=str(held.key)).click()
-    expect(page.get_by_text("It runs on node")).to_be_visible()
+    expect(page.get_by_text("The task has been running on node")).to_be_visible()
     owner = shop.client.status(held.key).node
     assert owner is not None
     # A dead task runs again, and a doubt is decided
@@ -281,8 +281,8 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     witness = next(name for name in shop.pages if name != owner)
     show(page, shop, "", witness)
     shop.cluster.kill(owner)
-    expect(page.get_by_text(f"{owner}: it does not answer")).to_be_visible()
     expect(page.get_by_text("If one more node fails, the cluster loses its quorum.")).to_be_visible()
+    expect(page.get_by_text(f"{owner}: the node is not responding")).to_be_visible()
     until(lambda: shop.client.status(held.key).node not in (None, owner), "its work has moved", 40)
 
     def quorate(*words: str) -> str:
@@ -293,7 +293,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     # The same by commands
     assert "scan" in quorate("labels")
     assert f"{held.key}" in quorate("lanes")
-    assert "it runs on" in quorate("explain", str(held.key))
+    assert "the task has been running on" in quorate("explain", str(held.key))
     quorate("dead", "retry", str(dead[1]), "--yes")
     (again,) = shop.doubt([41])
     quorate("doubt", "resolve", str(again), "--executed")

@@ -63,23 +63,27 @@ def verdict(
     """`attempt`: the last one that it had before, 0 if there was none."""
     key, claim = known.key, known.claim
     node, is_open = whose(begun[key]) if key in begun else ("", False)
-    no_word = f"no word from {', '.join(sorted(silent_nodes))}, where it may run; it begins nowhere else"
+    no_word = (
+        f"no reply from {', '.join(sorted(silent_nodes))}, where the task may be running; no other node will start it"
+    )
     if known.outcome is Outcome.CANCELLED and silent_nodes:
         return Cancellation(key=key, state=CancelState.UNSURE, why=no_word)
     if known.outcome is Outcome.CANCELLED:
         return Cancellation(key=key, state=CancelState.CANCELLED, node=node or None, attempt=attempt)
     if known.outcome is not None:
-        return Cancellation(key=key, state=CancelState.TOO_LATE, why=f"it is {known.outcome}")
+        return Cancellation(
+            key=key, state=CancelState.TOO_LATE, why=f"the task has already finished as {known.outcome}"
+        )
     if known.key >= known.high_water:
-        return Cancellation(key=key, state=CancelState.UNKNOWN, why="this key was never handed out")
+        return Cancellation(key=key, state=CancelState.UNKNOWN, why="this key was never issued")
     if claim is not None and claim.standing():
         node, is_open = whose(claim.session)
     if claim is not None and claim.state is ClaimState.IN_DOUBT:
-        why = "nobody knows whether it had its effect: see `quorate doubt`"
+        why = "it is unknown whether the task took effect; see `quorate doubt list`"
         return Cancellation(key=key, state=CancelState.IN_DOUBT, node=node or None, why=why)
     if is_open:
         return Cancellation(key=key, state=CancelState.RUNNING, node=node or None, attempt=attempt)
     if silent_nodes:
         return Cancellation(key=key, state=CancelState.UNSURE, why=no_word)
-    why = f"it was begun on {node or 'a node'} that is gone; who takes it over calls it off"
+    why = f"the task was started on {node or 'a node'}, which is gone; the node that takes it over will cancel it"
     return Cancellation(key=key, state=CancelState.UNSURE, node=node or None, why=why, attempt=attempt)

@@ -64,7 +64,7 @@ class Retrying:
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if isinstance(decision, Again):
             return Verdict(after_s=decision.after_s, rule=decision.rule)
-        reason = f"{decision.why}; the last: {error}" if decision.why else error
+        reason = f"{decision.why}; last error: {error}" if decision.why else error
         return Verdict(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
 
     def attempts(self, envelope: Envelope, attempt: int, error: str, now_ms: int) -> list[Attempt]:

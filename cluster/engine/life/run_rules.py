@@ -19,7 +19,7 @@ from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
 ABANDONED = "abandoned: "  # starts the reason in a dead record; a rebuilt ledger reads the outcome from it
-LOST = "nobody could say how it ended"
+LOST = "its outcome is unknown"
 SUSPECTED = "its node died repeatedly while it was in flight, so it runs in isolation next"
 
 
@@ -35,7 +35,7 @@ class RunRules:
             case _ if task.is_resolved:
                 steps.run(task)
             case Guarantee.AT_MOST_ONCE if may_have_run:
-                self._abandon(task, f"attempt {task.attempt} is not begun: one before it may have run")
+                self._abandon(task, f"attempt {task.attempt} was not started, because an earlier attempt may have run")
             case Guarantee.EXACTLY_ONCE if may_have_run or is_unknown or task.record.retry_of:
                 steps.check_after(task, terms.settle_s)
             case Guarantee.EXACTLY_ONCE if terms.is_always_checked:
@@ -58,7 +58,7 @@ class RunRules:
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
             case Answer.UNKNOWN if store.now - task.asked_since >= CHECK_FOR_S:
-                steps.doubt(task, word.why or "its check could not tell")
+                steps.doubt(task, word.why or "the check could not determine whether the task took effect")
             case Answer.UNKNOWN:
                 store.wait(task, State.SETTLING, store.now + check_again_s(task.asked))
                 task.asked += 1

@@ -70,5 +70,5 @@ def _guarantee(name: str, text: object) -> Guarantee:
     except ValueError:
         known = ", ".join(map(repr, map(str, Guarantee)))
         raise HandlerError(
-            f"the task of handler {name!r} asks for guarantee {str(text)[:40]!r}, which is none of {known}"
+            f"the task of handler {name!r} has the unknown guarantee {str(text)[:40]!r}: use one of {known}"
         ) from None

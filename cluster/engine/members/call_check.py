@@ -24,12 +24,12 @@ def refuse_call(
         if strays:
             hint = meant_option(strays[0])
             reasons.append(
-                f"{declared} has no parameter {strays[0]!r}: {hint} (an argument of that name: client.options().submit(..))"
+                f"{declared} has no parameter {strays[0]!r}: {hint} (to pass an argument with that name, use client.options().submit(...))"
                 if reason is None
                 else f"{declared} has no parameter {strays[0]!r}: {hint}"
             )
         elif reason is not None:
-            reasons.append(f"{declared} cannot be called like this: {reason}")
+            reasons.append(f"{declared} cannot be called with these arguments: {reason}")
         else:
             return None
     return reasons[0] if reasons else None

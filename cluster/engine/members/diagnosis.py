@@ -51,21 +51,24 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
         yield Finding(
             is_wrong=True,
             about=name or peer,
-            sentence=f"it does not answer: look at its log, start it, or `quorate member remove {peer}`",
+            sentence=f"the node is not responding: check its log and start it, or remove it with `quorate member remove {peer}`",
         )
     for node in nodes:
         if not node.ready:
-            why = node.why_not_ready or "its log, and /readyz of --probes, say why"
-            yield Finding(is_wrong=True, about=node.name, sentence=f"it takes no work: {why}")
+            why = node.why_not_ready or "see its log, or /readyz on its --probes address"
+            yield Finding(is_wrong=True, about=node.name, sentence=f"the node is not ready: {why}")
         for one in node.peers:
             if one.peer in answered and not one.connected:
                 yield Finding(
                     is_wrong=True,
                     about=node.name,
-                    sentence=f"it has no link to {one.name or one.peer} at {one.peer}: check the network, firewalls and certificates",
+                    sentence=f"the node is not connected to {one.name or one.peer} at {one.peer}: "
+                    "check the network, firewalls and certificates",
                 )
     if nodes and not any(node.is_leader for node in nodes):
-        yield Finding(is_wrong=True, about="cluster", sentence="no node leads: start so many that they are a majority")
+        yield Finding(
+            is_wrong=True, about="cluster", sentence="there is no leader: start enough voters to form a quorum"
+        )
 
 
 def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
@@ -78,8 +81,14 @@ def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
         if len(by_value) > 1:
             told = ", ".join(f"{value} on {' and '.join(nodes)}" for value, nodes in sorted(by_value.items()))
             is_version = name == "version"
-            do = "finish the update" if is_version else f"give all --{name.replace('_', '-')} alike, and restart them"
-            yield Finding(is_wrong=not is_version, about="cluster", sentence=f"{name} differs, {told}: {do}")
+            do = (
+                "finish the rolling upgrade"
+                if is_version
+                else f"restart all nodes with the same --{name.replace('_', '-')}"
+            )
+            yield Finding(
+                is_wrong=not is_version, about="cluster", sentence=f"{name} differs between nodes ({told}): {do}"
+            )
 
 
 def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
@@ -92,7 +101,7 @@ def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
         yield Finding(
             is_wrong=apart_ms > CLOCKS_FAR_APART_MS,
             about="cluster",
-            sentence=f"the clock of {last.node} is {apart_ms / 1000:.1f} s ahead of that of {first.node}: keep them together with NTP",
+            sentence=f"the clock of {last.node} is {apart_ms / 1000:.1f} s ahead of {first.node}: synchronize the clocks with NTP",
         )
 
 
@@ -102,7 +111,7 @@ def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
         yield Finding(
             is_wrong=True,
             about="Kafka",
-            sentence=f"{len(topics)} topics are not as needed, as {topics[0]}: `quorate topics` shows what they lack",
+            sentence=f"{len(topics)} topics are missing or misconfigured, for example {topics[0]}: run `quorate topics` for details",
         )
 
 
@@ -111,13 +120,14 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
         return Finding(is_wrong=is_wrong, about=machine.node, sentence=sentence)
 
     if machine.kafka_trouble:
-        yield finding(f"it cannot use Kafka: {machine.kafka_trouble}", is_wrong=True)
+        yield finding(f"the node cannot use Kafka: {machine.kafka_trouble}", is_wrong=True)
     for source in machine.sources:
-        yield finding(f"handlers cannot be used, {source}", is_wrong=True)
+        yield finding(f"cannot use the handlers from {source}", is_wrong=True)
     free, share = machine.disk_free_bytes, machine.disk_free_bytes / max(1, machine.disk_bytes)
     if free < DISK_FREE_MIN or share < DISK_SHARE_MIN:
         yield finding(
-            f"the disk of {machine.data_dir} has {free // MEBIBYTE} MiB left ({share:.0%}): when it is full, the node stops taking part",
+            f"the disk of {machine.data_dir} has {free // MEBIBYTE} MiB left ({share:.0%}): "
+            "free some space, because a node with a full disk cannot write its ledger",
             is_wrong=free < DISK_FREE_MIN,
         )
     if (
@@ -125,22 +135,25 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
         or machine.descriptors > DESCRIPTORS_SHARE_MAX * machine.descriptors_max
     ):
         yield finding(
-            f"it may open {machine.descriptors_max} files, and has {machine.descriptors}: raise `ulimit -n`, or LimitNOFILE= of its unit",
+            f"the limit on open files is {machine.descriptors_max}, and {machine.descriptors} are open: "
+            "raise `ulimit -n`, or LimitNOFILE= in the systemd unit",
             is_wrong=True,
         )
     if machine.memory_bytes > MEMORY_SHARE_MAX * machine.memory_max_bytes:
         yield finding(
-            f"{machine.memory_bytes // MEBIBYTE} of {machine.memory_max_bytes // MEBIBYTE} MiB of memory are in use: give it more, or "
-            f"fewer --workers"
+            f"{machine.memory_bytes // MEBIBYTE} of {machine.memory_max_bytes // MEBIBYTE} MiB of memory are in use: add memory, or "
+            f"reduce --workers"
         )
     if machine.cores < CORES_MIN:
         yield finding(
-            f"its control group allows {machine.cores:g} cores: with less than one, others take it for dead at times"
+            f"the cgroup CPU limit is {machine.cores:g} cores: allow at least one core, "
+            "or other nodes may sometimes consider this node dead"
         )
     if machine.certificate_ends is not None:
         ends = datetime.fromisoformat(machine.certificate_ends)
         if ends - now < CERTIFICATE_SOON:
             yield finding(
-                f"its certificate ends on {ends:%Y-%m-%d}: make a new one by `quorate certs node`, it is taken up without a restart",
+                f"the node's certificate {'expired' if ends <= now else 'expires'} on {ends:%Y-%m-%d}: "
+                "create a new one with `quorate certs node`; the node loads it without a restart",
                 is_wrong=ends <= now,
             )

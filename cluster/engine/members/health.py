@@ -13,10 +13,10 @@ from datetime import UTC, datetime
 from quorate.cluster.values.views import NodeView
 
 COUNTED = {  # counter -> what is said of it; any node's is as good, the highest knows most
-    "in_doubt": "keys are in doubt and wait for your word: `quorate doubt list`",
-    "dead_open": "dead tasks were not dealt with: `quorate dead list`",
-    "missing_handler": "tasks wait for a handler that no node has: `quorate handlers list`",
-    "double_effects": "effects may have happened twice: `quorate doubt overtaken`",
+    "in_doubt": "tasks are in doubt and need your decision: see `quorate doubt list`",
+    "dead_open": "tasks are in the dead-letter queue: see `quorate dead list`",
+    "missing_handler": "tasks are waiting for a handler that no node has: see `quorate handlers list`",
+    "double_effects": "effects may have happened twice: see `quorate doubt overtaken`",
 }
 
 
@@ -36,7 +36,7 @@ def health(views: Sequence[NodeView]) -> Health:
     ready = sum(view.ready for view in views)
     leader = next((view.name for view in views if view.is_leader), "")
     counts = {name: max((view.counters.get(name, 0) for view in views), default=0) for name in COUNTED}
-    leads = f"{leader} leads" if leader else "none of them leads"
+    leads = f"the leader is {leader}" if leader else "there is no leader"
     return Health(
         is_well=0 < len(members) == ready and bool(leader) and not counts["in_doubt"],
         nodes=len(members),
@@ -44,9 +44,9 @@ def health(views: Sequence[NodeView]) -> Health:
         leader=leader,
         counts=counts,
         sentences=(
-            f"{ready} of {len(members)} nodes are ready, {leads}",
+            f"{ready} of {len(members)} nodes are ready; {leads}",
             *(
-                f"{view.name} is drained and takes no work, until `quorate member drain {view.peer} --undo`"
+                f"{view.name} is drained and accepts no tasks; resume it with `quorate member drain {view.peer} --undo`"
                 for view in views
                 if view.drain
             ),

@@ -43,17 +43,17 @@ def refuse_promotion(members: Collection[str], chosen: Collection[str], instead_
     """Why the nodes `chosen` must not get votes, "" if they may. `instead_of`: who loses its vote for it, "" for nobody."""
     after = {*members, *chosen} - {instead_of}
     if instead_of and instead_of not in members and not {*chosen} <= {*members}:
-        return f"{instead_of} has no vote to give: those that have one are {', '.join(sorted(members))}"
+        return f"{instead_of} is not a voter, so it cannot be replaced; the voters are {', '.join(sorted(members))}"
     if instead_of and instead_of in chosen:
-        return f"{instead_of} cannot get a vote and lose it"
+        return f"{instead_of} cannot be both promoted and replaced with --instead-of"
     if len(after) > VOTERS_MAX:
         return (
-            f"{len(after)} votes are too many: a majority of them has to agree on everything, so {VOTERS_MAX} is the most. "
-            f"Other nodes work as well without one"
+            f"{len(after)} voters are too many: the maximum is {VOTERS_MAX}, because every change needs a quorum. "
+            f"Non-voting nodes run tasks just as voters do"
         )
     if len(after) % 2 == 0:
         return (
-            f"{len(after)} votes bear the loss of no more nodes than {len(after) - 1}: promote one node more, or one less, or give it the "
-            f"vote of a lost member by --instead-of"
+            f"{len(after)} voters tolerate no more failures than {len(after) - 1}: promote one node more or one fewer, "
+            "or replace a lost voter with --instead-of"
         )
     return ""

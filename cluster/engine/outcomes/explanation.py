@@ -64,10 +64,10 @@ class _Words:
         facts, status = self._facts, self._facts.status
         match status.state:
             case TaskState.UNKNOWN:
-                yield "unknown", status.error or "no task has this key: it was never handed out"
+                yield "unknown", status.error or "no task has this key: the key was never issued"
                 return
             case TaskState.DONE:
-                yield "done", "it was executed" + self._last(RunState.DONE)
+                yield "done", "the task succeeded" + self._last(RunState.DONE)
             case TaskState.DEAD:
                 yield from self._dead()
             case TaskState.CANCELLED:
@@ -75,14 +75,16 @@ class _Words:
             case TaskState.EXPIRED:
                 yield (
                     "expired",
-                    "it had not begun when its time was over, so it never runs" + self._last(RunState.EXPIRED),
+                    "the task expired" + self._last(RunState.EXPIRED) + " before it could start, and will not run",
                 )
             case TaskState.IN_DOUBT:
                 since = f" since {self._at(facts.since_ms)}" if facts.since_ms else ""
                 yield (
                     "in-doubt",
-                    f"it is in doubt{since}: attempt {status.attempt} ended unseen, and its check could not tell whether the effect is "
-                    f"there ({status.error}). Look, then decide: `quorate doubt resolve {status.key} --executed` or `--retry`",
+                    f"the task {'has been' if since else 'is'} in doubt{since}: "
+                    f"the outcome of attempt {status.attempt} is unknown, and the check "
+                    f"could not determine whether it took effect ({status.error}). Find out, then run "
+                    f"`quorate doubt resolve {status.key} --executed` if it did, or use `--retry` if it did not",
                 )
             case TaskState.RUNNING:
                 yield from self._in_hand()
@@ -97,11 +99,11 @@ class _Words:
         is_due = status.due_ms <= facts.now_ms
         if status.state is TaskState.RETRYING:
             why = f": {_line(status.error)}" if status.error else ""
-            then = "" if is_due else f". It runs again at {self._at(status.due_ms)}"
+            then = "" if is_due else f". The next attempt is at {self._at(status.due_ms)}"
             yield "retrying", f"attempt {status.attempt} failed{why}{then}"
         elif not is_due:
-            then = "runs" if status.when_due == WhenDue.RUN else "joins the queue of its lane"
-            yield "delayed", f"it is not due: it {then} at {self._at(status.due_ms)}"
+            then = "will run" if status.when_due == WhenDue.RUN else "will be queued in its lane"
+            yield "delayed", f"the task is delayed and {then} at {self._at(status.due_ms)}"
         hurdles = list(self._hurdles())
         yield from hurdles
         if is_due and not hurdles:
@@ -113,35 +115,37 @@ class _Words:
         if not facts.has_leader:
             yield (
                 "no-majority",
-                "the nodes have no leader, as a majority of them is away: what runs cannot be marked. `quorate nodes` shows who is missing",
+                "the cluster has no quorum and no leader, so tasks cannot be claimed or marked as executed. "
+                "`quorate nodes` shows which nodes are missing",
             )
         for one in facts.paused:
             sort, _, name = one.subject.partition(":")
             yield (
                 f"{sort}-paused",
-                f"{sort} {name!r} is paused, by {one.who}, since {self._at(one.at_ms)}: `quorate resume {one.subject}` lets it run",
+                f"{sort} {name!r} was paused by {one.who} at {self._at(one.at_ms)}: resume it with `quorate resume {one.subject}`",
             )
         if facts.handler and not facts.is_handler_known:
             yield (
                 "no-handler",
-                f"no node has a handler {facts.handler!r}: deploy it, or let its tasks run as another one, "
+                f"no node has a handler {facts.handler!r}: deploy it, or send its tasks to another handler with "
                 f"`quorate handlers rename {facts.handler} NEW`",
             )
         if facts.each_tenant and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
             yield self._tenant_limit()
         elif status.state is TaskState.WAITING and status.attempt:
-            whose = f"of {status.node}" if status.node else "of a node that is gone"
+            whose = f"on {status.node}" if status.node else "on a node that is gone"
             yield (
                 "taken-over-soon",
-                f"attempt {status.attempt} {whose} has ended without a word, and nobody has taken it over yet: that takes some seconds",
+                f"attempt {status.attempt} {whose} ended without reporting an outcome; "
+                "a node should take over the task within a few seconds",
             )
 
     def _tenant_limit(self) -> tuple[str, str]:
         facts = self._facts
         return (
             "tenant-limit",
-            f"it waits for others of its tenant: of handler {facts.handler!r} {facts.each_tenant} at once may run for each "
-            f"(`quorate limit list`)",
+            f"the task is waiting for other tasks of its tenant: handler {facts.handler!r} has a concurrency limit of "
+            f"{facts.each_tenant} per tenant (see `quorate limit list`)",
         )
 
     def _queued(self) -> tuple[str, str]:
@@ -149,20 +153,23 @@ class _Words:
         facts = self._facts
         if facts.lane and facts.backlog is not None:
             backlog = facts.backlog
-            work = f", {_span(backlog.seconds)} of work" if backlog.seconds >= 1 else ""
+            work = f" (about {_span(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
             if backlog.records > 1:
                 return (
                     "lane-full",
-                    f"it waits in lane {facts.lane}, with {backlog.records - 1} other tasks{work}: `quorate lanes` shows them, and "
-                    f"more nodes or workers would shorten that",
+                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}. "
+                    "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
                 )
-            return "next", f"it is next in lane {facts.lane}: a node takes it in a moment"
+            return "next", f"the task is next in lane {facts.lane} and should start shortly"
         if not facts.is_whole:
-            return "not-found", "it waits, and its record was not found in time, as many tasks wait: ask again"
+            return (
+                "not-found",
+                "the task is waiting, but the backlog is too large to find its record in time: try again",
+            )
         return (
             "not-submitted",
-            "its key was handed out, and no record of it waits in Kafka: either a node took it in this moment, or nothing was submitted "
-            "under this key (a program drew keys and stopped, or its submit failed)",
+            "the key was issued, but no task with this key is queued in Kafka: either a node has just fetched the task, "
+            "or it was never submitted (a client reserved the key and did not use it, or the submit failed)",
         )
 
     # -- a node has it
@@ -173,14 +180,16 @@ class _Words:
         if self._facts.each_tenant:
             yield self._tenant_limit()
         elif place is None:
-            yield "running", f"it runs {where}, or waits there for its turn"
+            yield "running", f"the task is running or queued {where}"
         elif place.running_s is not None:
             far = status.progress
             told = (
-                f", and says {far.done:g}" + (f" of {far.total:g}" if far.total else "") + f" {far.note}" if far else ""
+                f"; progress: {far.done:g}" + (f" of {far.total:g}" if far.total else "") + f" {far.note}"
+                if far
+                else ""
             )
             process = f" in process {place.pid}" if place.pid else ""
-            yield "running", f"it runs {where}{process}, for {_span(place.running_s)}{told.rstrip()}"
+            yield "running", f"the task has been running {where}{process} for {_span(place.running_s)}{told.rstrip()}"
         else:
             yield from self._in_queue(place, where)
 
@@ -193,64 +202,64 @@ class _Words:
         if facts.total and place.handler_max <= place.handler_running:
             yield (
                 "handler-limit",
-                f"it waits {where}: of handler {facts.handler!r} {facts.total} at once may run in the whole cluster "
-                f"(`quorate limit list`), {place.handler_running} of them here",
+                f"the task is queued {where}: handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.total} "
+                f"(see `quorate limit list`), with {place.handler_running} running on this node",
             )
             return
         if 0 < place.handler_max <= place.handler_running:
             yield (
                 "handler-limit",
-                f"it waits {where}, where {place.handler_running} of handler {facts.handler!r} run and no more may at once: by its "
-                f"`max_running`, or by a limit of `quorate limit list`",
+                f"the task is queued {where}: handler {facts.handler!r} has reached its concurrency limit on this node, "
+                f"with {place.handler_running} running (see its `max_running` option and `quorate limit list`)",
             )
             return
         if facts.rate:
             yield (
                 "handler-limit",
-                f"it waits {where}: of handler {facts.handler!r} {facts.rate} a minute may start in the whole cluster "
-                f"(`quorate limit list`)",
+                f"the task is queued {where}: handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate} per minute "
+                "(see `quorate limit list`)",
             )
             return
         lane = facts.lane_here
         if lane is not None and not (lane.running or lane.queued):
             yield (
                 "between",
-                f"it is {where} and does not run now: what comes next waits for an answer of the ledger or of Kafka",
+                f"the task is {where} but is not running: its next step is waiting for a reply from the ledger or Kafka",
             )
             return
         others = (
             ""
             if lane is None
-            else f": {lane.running} tasks run on the {lane.slots} places of its lane, and {lane.queued} wait"
+            else f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
         )
         if lane is not None and facts.longest is not None:
             longest = facts.longest
-            others += f". Longest runs {longest.handler} {longest.key}, for {_span(longest.running_s)}"
-        yield "lane-full", f"it waits {where}{others}"
+            others += f". The longest-running task is {longest.handler} {longest.key} ({_span(longest.running_s)})"
+        yield "lane-full", f"the task is queued {where}{others}"
 
     # -- it has ended
 
     def _dead(self) -> Iterator[tuple[str, str]]:
         status = self._facts.status
         died = self._last(RunState.DEAD, RunState.ABANDONED)
-        yield "dead", f"it failed for good{died}: {_line(status.error)}"
+        yield "dead", f"the task failed permanently{died}: {_line(status.error)}"
         yield (
             "advice",
-            f"`quorate dead show {status.key}` has all of it, `quorate dead retry {status.key}` submits it again",
+            f"see the details with `quorate dead show {status.key}`, or retry the task with `quorate dead retry {status.key}`",
         )
 
     def _cancelled(self) -> Iterator[tuple[str, str]]:
         purge = next((one for one in self._facts.purged if one.at_ms >= self._facts.submitted_ms > 0), None)
         if purge is None:
-            yield "cancelled", "it was cancelled" + self._last(RunState.CANCELLED)
+            yield "cancelled", "the task was cancelled" + self._last(RunState.CANCELLED)
         else:
-            yield "purged", f"{purge.who} purged {purge.subject} at {self._at(purge.at_ms)}, before it ran"
+            yield "purged", f"{purge.who} purged {purge.subject} at {self._at(purge.at_ms)}, before the task ran"
 
     def _last(self, *states: RunState) -> str:
         run = next((run for run in self._facts.runs if run.state in states), None)
         if run is None:
             return ""
-        took = f", in {_span(run.run_s)}" if run.run_s else ""
+        took = f" after {_span(run.run_s)}" if run.run_s else ""
         return f" at {self._at(run.ended_ms)} on {run.node}{took}"
 
     def _more_than_once(self) -> Iterator[tuple[str, str]]:
@@ -261,22 +270,23 @@ class _Words:
             told = " and ".join(f"at {self._at(run.ended_ms)} on {run.node}" for run in ends)
             yield (
                 "ran-twice",
-                f"it ran to its end {len(ends)} times, {told}: the first node was stopped or cut off before a majority had marked the "
-                f"end, so the task was delivered again. At-least-once means that; with a check it is exactly-once, see {GUARANTEES}",
+                f"the task ran to completion {len(ends)} times, {told}: the first node was stopped or disconnected before "
+                "a quorum had marked the task as executed, so it was delivered again. The at-least-once guarantee allows this; "
+                f"to prevent it, use exactly-once with a check (see {GUARANTEES})",
             )
         seen = {run.attempt for run in runs}
         if unseen := sorted(set(range(1, max(seen, default=0))) - seen):
             which = ", ".join(map(str, unseen))
             yield (
                 "unseen-attempt",
-                f"attempt {which} left no word of its end: its node died, or was cut off, while it ran or before it began",
+                f"attempt {which} has no recorded outcome: its node died or was disconnected before or during the run",
             )
         failed = [run for run in runs if run.state == RunState.FAILED]
         if failed and self._facts.status.state not in (TaskState.RETRYING, TaskState.DEAD):
             times = "once" if len(failed) == 1 else f"{len(failed)} times"
             yield (
                 "failed-before",
-                f"it failed {times} before and was tried again; the last error: {_line(failed[-1].error)}",
+                f"the task failed {times} earlier and was retried; last error: {_line(failed[-1].error)}",
             )
 
     # -- words
@@ -291,7 +301,7 @@ class _Words:
 
 
 def _line(error: str | None) -> str:
-    return (error or "no reason is kept").partition("\n")[0]
+    return (error or "no reason is recorded").partition("\n")[0]
 
 
 def _span(seconds: float) -> str:

@@ -92,7 +92,7 @@ class HistorySearch:
 def refuse_filter(chosen: TaskFilter) -> None:
     """Raises `Refused`."""
     if chosen.state not in ("", *RunState):
-        raise Refused(f"state {chosen.state[:20]!r}: use one of {', '.join(RunState)}")
+        raise Refused(f"unknown state {chosen.state[:20]!r}: use one of {', '.join(RunState)}")
 
 
 def parse_cursor(cursor: str) -> tuple[int, int] | None:
@@ -101,7 +101,7 @@ def parse_cursor(cursor: str) -> tuple[int, int] | None:
         return None
     place = parse_place(cursor)
     if place is None:
-        raise Refused(f"{cursor[:40]!r} is no cursor: begin with an empty one")
+        raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
     return place
 
 

@@ -50,7 +50,7 @@ class FireTimes:
             if len(self.cron.split()) != 5:
                 raise ScheduleError(f"cron expression {self.cron[:80]!r}: expected {CRON_FIELDS}")
             if next(self._cron_times(0), None) is None:
-                raise ScheduleError(f"cron expression {self.cron[:80]!r} is never due")
+                raise ScheduleError(f"cron expression {self.cron[:80]!r} never matches any date")
 
     def after(self, moment_ms: int) -> Iterator[int]:
         """All fire times later than this, rising."""

@@ -30,9 +30,9 @@ def checked(schedule: Schedule) -> Schedule:
         raise Refused(f"a schedule's name must have 1 to {NAME_CHARACTERS_MAX} printable characters")
     given = [schedule.cron != "", schedule.every_ms != 0, schedule.at_ms != 0]
     if sum(given) != 1:
-        raise Refused(f"schedule {name!r}: give one of cron, every and at")
+        raise Refused(f"schedule {name!r}: give exactly one of cron, every and at")
     if schedule.every_ms and not EVERY_MS[0] <= schedule.every_ms <= EVERY_MS[1]:
-        raise Refused(f"schedule {name!r}: every {schedule.every_ms / 1000:g} s: use 1 s to 366 days")
+        raise Refused(f"schedule {name!r}: every must be 1 s to 366 days, not {schedule.every_ms / 1000:g} s")
     if not 0 <= schedule.at_ms <= TIME_MS_MAX:
         raise Refused(f"schedule {name!r}: the time to run at is before 1970 or after the year 9000")
     if not 0 <= schedule.jitter_ms <= JITTER_MS_MAX:
@@ -47,13 +47,13 @@ def checked(schedule: Schedule) -> Schedule:
         ("priority", schedule.priority, PRIORITIES),
     ):
         if value not in known:
-            raise Refused(f"schedule {name!r}: {what} {value[:20]!r}: use one of {', '.join(known)}")
+            raise Refused(f"schedule {name!r}: unknown {what} {value[:20]!r}: use one of {', '.join(known)}")
     if schedule.guarantee:
         parse_guarantee(schedule.guarantee)
     if len(schedule.arguments) > ARGUMENTS_BYTES_MAX:
         raise Refused(
             f"schedule {name!r} has {len(schedule.arguments)} bytes of arguments, the limit is {ARGUMENTS_BYTES_MAX}: "
-            "send a reference to the data"
+            "pass a reference to the data instead"
         )
     try:
         times = FireTimes(cron=schedule.cron, every_ms=schedule.every_ms, at_ms=schedule.at_ms, zone=schedule.zone)

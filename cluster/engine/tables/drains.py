@@ -39,10 +39,10 @@ def drained_nodes(state: LimitsState) -> frozenset[str]:
 def refuse_drain(node: str, *, known: Collection[str], linked: Collection[str], drained: Collection[str]) -> str:
     """Why `node` must go on, "" if it need not. `linked`: the nodes that are there now."""
     if node not in known:
-        return f"{node} is no node of this cluster: its nodes are {', '.join(sorted(known))}"
+        return f"{node} is not a node of this cluster; the nodes are {', '.join(sorted(known))}"
     if not set(linked) - {node, *drained}:
         return (
-            f"{node} is the last node that takes work: start another one, or let one work again by "
+            f"{node} is the last node that accepts tasks: start another node, or resume a drained node with "
             f"`quorate member drain NODE --undo`"
         )
     return ""

@@ -62,14 +62,14 @@ def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], 
 def refuse_rename(renames: Mapping[str, Rename], old: str, new: str, known: Collection[str]) -> str:
     """Why this makes no sense, "" if it does. `known`: the handlers that some node has."""
     if not old or not new or ARROW in old + new:
-        return f"a handler's name is not empty and has no {ARROW.strip()!r} between spaces"
+        return f"a handler name must not be empty or contain {ARROW!r}"
     if len(old) + len(new) + len(ARROW) > NAME_CHARACTERS_MAX:
-        return f"both names together have more than {NAME_CHARACTERS_MAX - len(ARROW)} characters"
+        return f"the old and new names together must not be longer than {NAME_CHARACTERS_MAX - len(ARROW)} characters"
     if old == new:
         return f"{old!r} is both the old and the new name"
     before = renames.get(old)
     if before is not None and before.new != new:
-        return f"{old!r} is renamed to {before.new!r} already: take that back first, `quorate handlers unrename {old}`"
+        return f"{old!r} is already renamed to {before.new!r}: undo that first with `quorate handlers unrename {old}`"
     if new not in known:
         return no_handler(new, known)
     name, passed = new, set[str]()
@@ -77,5 +77,5 @@ def refuse_rename(renames: Mapping[str, Rename], old: str, new: str, known: Coll
         passed.add(name)
         name = renames[name].new
         if name == old:
-            return f"{new!r} is itself renamed to {old!r}: take that back first, `quorate handlers unrename {new}`"
+            return f"{new!r} is itself renamed to {old!r}: undo that first with `quorate handlers unrename {new}`"
     return ""

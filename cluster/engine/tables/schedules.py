@@ -234,7 +234,7 @@ def change(verb: str, name: str, key: int, who: str) -> list[Any]:
             return remove(name)
         case "run":
             return run(name, key)
-    raise Refused(f"a schedule cannot be {verb[:20]!r}: use one of pause, resume, remove, run")
+    raise Refused(f"unknown schedule action {verb[:20]!r}: use one of pause, resume, remove, run")
 
 
 def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipped: Skipped | None) -> list[Any]:

@@ -115,7 +115,11 @@ class ClaimedTasks:
                 self.counters["checked"] += 1
                 answer, why = outcome.checked
                 if answer is Answer.DONE:
-                    self._note(outcome.seq, RunState.DONE, error=f"not run: its check says that it was done ({why})")
+                    self._note(
+                        outcome.seq,
+                        RunState.DONE,
+                        error=f"not run: the check reported that the task had already taken effect ({why})",
+                    )
                 self.hear(CheckAnswered(key=outcome.seq, answer=answer, why=why), now)
             elif outcome.status is not Status.DONE:
                 record = self.flow.record(outcome.key)

@@ -26,7 +26,7 @@ class FailureLog:
 
     def again(self, handler: str, key: int, attempt: int, after_s: float, error: str) -> None:
         self.retried[handler] += 1
-        self._say(logging.WARNING, "run_failed", handler, key, attempt, f"runs again in {after_s:.1f} s: {error}")
+        self._say(logging.WARNING, "run_failed", handler, key, attempt, f"retrying in {after_s:.1f} s: {error}")
 
     def died(self, handler: str, key: int, attempt: int, reason: str) -> None:
         self.dead[handler] += 1
@@ -36,7 +36,10 @@ class FailureLog:
         second = int(time.monotonic())
         if second != self._second:
             if self._unsaid:
-                _log.warning("more_runs_failed count=%d: `quorate dead` lists tasks that died", self._unsaid)
+                _log.warning(
+                    "more_runs_failed count=%d: these failures were not logged individually; see `quorate tasks` and `quorate dead list`",
+                    self._unsaid,
+                )
             self._second, self._said, self._unsaid = second, 0, 0
         if self._said >= LINES_A_SECOND_MAX:
             self._unsaid += 1

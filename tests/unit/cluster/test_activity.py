@@ -48,4 +48,4 @@ def test_what_was_counted_between_two_looks_is_told_by_the_second() -> None:
     assert (one.running, one.slots, one.queued, one.processes, one.memory_bytes) == (2, 6, 4, 2, 2000)
     assert (two.ended_per_s, two.processes) == (0.0, 0)
     assert now.backlog == LANES.backlog
-    assert now.needs[0] == "2 of 2 nodes are ready, n1 leads"
+    assert now.needs[0] == "2 of 2 nodes are ready; the leader is n1"

@@ -42,7 +42,7 @@ def test_options_apart_leave_all_names_to_the_handler() -> None:
 
 def test_a_missing_argument_is_named() -> None:
     refusal = refuse_call("plain", ["to"], CallShape(0, ()))
-    assert refusal == "plain(to) cannot be called like this: missing a required argument: 'to'"
+    assert refusal == "plain(to) cannot be called with these arguments: missing a required argument: 'to'"
 
 
 def test_one_version_that_takes_it_is_enough() -> None:

@@ -260,7 +260,7 @@ def test_what_is_known_of_a_key_decides_what_is_told(
 def test_while_a_node_is_silent_nobody_says_that_it_does_not_run_there() -> None:
     answer = verdict(known(), {}, SESSIONS.__getitem__, silent_nodes=["c", "b"], attempt=0)
     assert (answer.state, bool(answer)) == (CancelState.UNSURE, False)
-    assert "no word from b, c" in answer.why
+    assert "no reply from b, c" in answer.why
 
 
 @pytest.mark.parametrize(

@@ -67,24 +67,24 @@ def test_nothing_is_found_where_nothing_is_wrong() -> None:
     ("changed", "is_wrong", "words"),
     [
         ({"kafka_trouble": "no broker answers"}, True, "cannot use Kafka: no broker answers"),
-        ({"sources": ("plugins/a (failed): no module",)}, True, "handlers cannot be used, plugins/a (failed)"),
-        ({"topics": ("q.dead",)}, True, "as q.dead: `quorate topics`"),
+        ({"sources": ("plugins/a (failed): no module",)}, True, "cannot use the handlers from plugins/a (failed)"),
+        ({"topics": ("q.dead",)}, True, "for example q.dead: run `quorate topics`"),
         ({"disk_free_bytes": 500 << 20}, True, "the disk of /data has 500 MiB left"),
         ({"disk_free_bytes": 5 << 30}, False, "5120 MiB left (5%)"),
-        ({"descriptors": 3500}, True, "may open 4096 files, and has 3500: raise `ulimit -n`"),
-        ({"descriptors_max": 256, "descriptors": 9}, True, "may open 256 files"),
+        ({"descriptors": 3500}, True, "limit on open files is 4096, and 3500 are open: raise `ulimit -n`"),
+        ({"descriptors_max": 256, "descriptors": 9}, True, "limit on open files is 256"),
         ({"memory_bytes": 8 << 30}, False, "8192 of 8192 MiB of memory"),
-        ({"cores": 0.5}, False, "allows 0.5 cores"),
-        ({"certificate_ends": (NOW + timedelta(days=9)).isoformat()}, False, "ends on 2026-01-10"),
-        ({"certificate_ends": (NOW - timedelta(days=1)).isoformat()}, True, "ends on 2025-12-31"),
+        ({"cores": 0.5}, False, "CPU limit is 0.5 cores"),
+        ({"certificate_ends": (NOW + timedelta(days=9)).isoformat()}, False, "expires on 2026-01-10"),
+        ({"certificate_ends": (NOW - timedelta(days=1)).isoformat()}, True, "expired on 2025-12-31"),
         (
             {"shared": {"guarantee": "exactly-once"}},
             True,
-            "at-least-once on n1, exactly-once on n2: give all --guarantee",
+            "at-least-once on n1, exactly-once on n2): restart all nodes with the same --guarantee",
         ),
-        ({"version": "2"}, False, "version differs, 1 on n1, 2 on n2: finish the update"),
-        ({"now_ms": 1_003_000}, False, "the clock of n2 is 3.0 s ahead of that of n1"),
-        ({"now_ms": 900_000}, True, "the clock of n1 is 100.0 s ahead of that of n2"),
+        ({"version": "2"}, False, "version differs between nodes (1 on n1, 2 on n2): finish the rolling upgrade"),
+        ({"now_ms": 1_003_000}, False, "the clock of n2 is 3.0 s ahead of n1"),
+        ({"now_ms": 900_000}, True, "the clock of n1 is 100.0 s ahead of n2"),
     ],
 )
 def test_each_trouble_is_told_with_what_to_do(changed: dict[str, object], is_wrong: bool, words: str) -> None:
@@ -96,15 +96,15 @@ def test_each_trouble_is_told_with_what_to_do(changed: dict[str, object], is_wro
 @pytest.mark.parametrize(
     ("nodes", "about", "words"),
     [
-        ([LEADER], "n2", "does not answer: .* `quorate member remove n2:1`"),
-        ([LEADER, node("n2", ready=False)], "n2", "takes no work"),
+        ([LEADER], "n2", "is not responding: .* `quorate member remove n2:1`"),
+        ([LEADER, node("n2", ready=False)], "n2", "is not ready"),
         (
             [LEADER, replace(node("n2", ready=False), why_not_ready="it is stopping")],
             "n2",
-            "takes no work: it is stopping",
+            "is not ready: it is stopping",
         ),
-        ([node("n1")], "cluster", "no node leads"),
-        ([LEADER, node("n2", peer("n1", connected=False))], "n2", "no link to n1 at n1:1"),
+        ([node("n1")], "cluster", "there is no leader"),
+        ([LEADER, node("n2", peer("n1", connected=False))], "n2", "not connected to n1 at n1:1"),
     ],
 )
 def test_members_that_are_missing_or_cut_off_are_named(nodes: list[NodeView], about: str, words: str) -> None:

@@ -30,5 +30,5 @@ def test_the_last_node_that_takes_work_goes_on() -> None:
     known = ("a:1", "b:1", "c:1")
     assert refuse_drain("a:1", known=known, linked=known, drained=()) == ""
     assert refuse_drain("a:1", known=known, linked=known, drained=("a:1", "b:1")) == ""
-    assert "last node that takes work" in refuse_drain("a:1", known=known, linked=("a:1", "b:1"), drained=("b:1",))
-    assert "its nodes are a:1, b:1, c:1" in refuse_drain("d:1", known=known, linked=known, drained=())
+    assert "last node that accepts tasks" in refuse_drain("a:1", known=known, linked=("a:1", "b:1"), drained=("b:1",))
+    assert "the nodes are a:1, b:1, c:1" in refuse_drain("d:1", known=known, linked=known, drained=())

@@ -50,75 +50,81 @@ def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: 
 @pytest.mark.parametrize(
     ("state", "status", "facts", "codes", "words"),
     [
-        (TaskState.UNKNOWN, {}, {}, "unknown", "never handed out"),
+        (TaskState.UNKNOWN, {}, {}, "unknown", "never issued"),
         (
             TaskState.DONE,
             {},
             {"runs": [run("done", run_s=0.25)]},
             "done",
-            "it was executed at 12:00:00 on n1, in 0.25 s",
+            "the task succeeded at 12:00:00 on n1 after 0.25 s",
         ),
-        (TaskState.DONE, {}, {}, "done", "it was executed"),
+        (TaskState.DONE, {}, {}, "done", "the task succeeded"),
         (
             TaskState.DEAD,
-            {"error": "2 attempts failed; the last: OSError: no\nTraceback"},
+            {"error": "2 attempts failed; last error: OSError: no\nTraceback"},
             {"runs": [run("dead", 2), run("failed")]},
             "dead advice",
-            "failed for good at 12:00:00 on n1: 2 attempts failed; the last: OSError: no .. `quorate dead show 7`",
+            "failed permanently at 12:00:00 on n1: 2 attempts failed; last error: OSError: no .. `quorate dead show 7`",
         ),
-        (TaskState.CANCELLED, {}, {}, "cancelled", "it was cancelled"),
+        (TaskState.CANCELLED, {}, {}, "cancelled", "the task was cancelled"),
         (
             TaskState.CANCELLED,
             {},
             {"purged": [PURGE]},
             "purged",
-            "ann@h purged handler:mail at 12:00:00, before it ran",
+            "ann@h purged handler:mail at 12:00:00, before the task ran",
         ),
-        (TaskState.CANCELLED, {}, {"purged": [PURGE], "submitted_ms": NOW}, "cancelled", "it was cancelled"),
-        (TaskState.EXPIRED, {}, {}, "expired", "had not begun when its time was over"),
+        (TaskState.CANCELLED, {}, {"purged": [PURGE], "submitted_ms": NOW}, "cancelled", "the task was cancelled"),
+        (TaskState.EXPIRED, {}, {}, "expired", "expired before it could start"),
         (
             TaskState.IN_DOUBT,
             {"attempt": 2, "error": "mail server away"},
             {"since_ms": NOW - HOUR},
             "in-doubt",
-            "in doubt since 12:00:00: attempt 2 ended unseen .. (mail server away) .. `quorate doubt resolve 7 --executed`",
+            "in doubt since 12:00:00: the outcome of attempt 2 is unknown .. (mail server away) .. `quorate doubt resolve 7 --executed`",
         ),
         (
             TaskState.DELAYED,
             {"due_ms": NOW + 24 * HOUR, "when_due": "run"},
             {},
             "delayed",
-            "it is not due: it runs at 2026-01-02 13:00:00 (in 24 h)",
+            "the task is delayed and will run at 2026-01-02 13:00:00 (in 24 h)",
         ),
         (
             TaskState.DELAYED,
             {"due_ms": NOW + HOUR, "when_due": "requeue"},
             {"paused": [PAUSE]},
             "delayed handler-paused",
-            "it joins the queue of its lane at 14:00:00 (in 60 min) handler 'mail' is paused, by ann@h, since 12:00:00",
+            "will be queued in its lane at 14:00:00 (in 60 min) handler 'mail' was paused by ann@h at 12:00:00",
         ),
         (
             TaskState.RETRYING,
             {"attempt": 1, "due_ms": NOW + 180_000, "error": "OSError: refused"},
             {},
             "retrying",
-            "attempt 1 failed: OSError: refused. It runs again at 13:03:00 (in 3 min)",
+            "attempt 1 failed: OSError: refused. The next attempt is at 13:03:00 (in 3 min)",
         ),
         (
             TaskState.RETRYING,
             {"attempt": 1},
             {"lane": "io-long", "backlog": LaneBacklog(records=1, slots=2, mean_s=1.0)},
             "retrying next",
-            "attempt 1 failed .. it is next in lane io-long",
+            "attempt 1 failed .. the task is next in lane io-long",
         ),
         (
             TaskState.WAITING,
             {},
             {"lane": "io-long", "backlog": LaneBacklog(records=61, slots=2, mean_s=10.0)},
             "lane-full",
-            "it waits in lane io-long, with 60 other tasks, 5.08 min of work",
+            "the task is queued in lane io-long with 60 other tasks (about 5.08 min of work)",
         ),
-        (TaskState.WAITING, {}, {"paused": [LANE_PAUSE]}, "lane-paused", "`quorate resume lane:io-long` lets it run"),
+        (
+            TaskState.WAITING,
+            {},
+            {"paused": [LANE_PAUSE]},
+            "lane-paused",
+            "resume it with `quorate resume lane:io-long`",
+        ),
         (
             TaskState.WAITING,
             {},
@@ -131,60 +137,60 @@ def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: 
             {"attempt": 1, "node": "n2"},
             {},
             "taken-over-soon",
-            "attempt 1 of n2 has ended without a word",
+            "attempt 1 on n2 ended without reporting an outcome",
         ),
-        (TaskState.WAITING, {}, {"handler": "", "is_whole": False}, "not-found", "ask again"),
-        (TaskState.WAITING, {}, {"handler": ""}, "not-submitted", "no record of it waits in Kafka"),
-        (TaskState.WAITING, {}, {"has_leader": False}, "no-majority", "the nodes have no leader"),
-        (TaskState.RUNNING, {"node": "n2"}, {}, "running", "it runs on n2, or waits there"),
+        (TaskState.WAITING, {}, {"handler": "", "is_whole": False}, "not-found", "try again"),
+        (TaskState.WAITING, {}, {"handler": ""}, "not-submitted", "no task with this key is queued in Kafka"),
+        (TaskState.WAITING, {}, {"has_leader": False}, "no-majority", "the cluster has no quorum and no leader"),
+        (TaskState.RUNNING, {"node": "n2"}, {}, "running", "the task is running or queued on n2"),
         (
             TaskState.RUNNING,
             {"node": "n1", "progress": ProgressView(done=3, total=9, note="pages")},
             {"place": TaskPlace(running_s=150.0, pid=99)},
             "running",
-            "it runs on n1 in process 99, for 2.5 min, and says 3 of 9 pages",
+            "the task has been running on n1 in process 99 for 2.5 min; progress: 3 of 9 pages",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(handler_running=2, handler_max=2)},
             "handler-limit",
-            "it waits on n1, where 2 of handler 'mail' run and no more may",
+            "queued on n1: handler 'mail' has reached its concurrency limit on this node, with 2 running",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(), "rate": 300, "lane_here": LANE},
             "handler-limit",
-            "it waits on n1: of handler 'mail' 300 a minute may start in the whole cluster",
+            "queued on n1: handler 'mail' has a cluster-wide rate limit of 300 per minute",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(), "lane_here": LaneStatistics(queued=0, running=0, slots=2)},
             "between",
-            "it is on n1 and does not run now",
+            "the task is on n1 but is not running",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(), "total": 5},
             "handler-limit",
-            "it waits on n1: of handler 'mail' 5 at once may run in the whole cluster (`quorate limit list`), 0 of them here",
+            "queued on n1: handler 'mail' has a cluster-wide concurrency limit of 5 (see `quorate limit list`), with 0 running",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(handler_running=1, handler_max=2), "lane_here": LANE, "longest": REPORT},
             "lane-full",
-            "it waits on n1: 2 tasks run on the 2 places of its lane, and 37 wait. Longest runs report 7, for 2.5 min",
+            "on n1: its lane has 2 worker slots, with 2 tasks running and 37 queued. The longest-running task is report 7 (2.5 min)",
         ),
         (
             TaskState.RUNNING,
             {"node": "n1"},
             {"place": TaskPlace(), "paused": [PAUSE]},
             "handler-paused",
-            "handler 'mail' is paused",
+            "handler 'mail' was paused",
         ),
     ],
 )
@@ -200,12 +206,13 @@ def test_each_cause_is_told_with_what_to_do(
 def test_a_task_that_ran_to_its_end_twice_is_told_where_and_why() -> None:
     found = told(TaskState.DONE, runs=[run("done", ago_ms=1000, node="n2"), run("done", ago_ms=9000)])
     assert (
-        "2 times, at 12:59:51 on n1 and at 12:59:59 on n2: the first node was stopped or cut off" in found["ran-twice"]
+        "2 times, at 12:59:51 on n1 and at 12:59:59 on n2: the first node was stopped or disconnected"
+        in found["ran-twice"]
     )
 
 
 def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
     runs = [run("done", 4), run("failed", 3, error="OSError: b"), run("failed", 1, error="OSError: a")]
     found = told(TaskState.DONE, runs=runs)
-    assert found["failed-before"] == "it failed 2 times before and was tried again; the last error: OSError: b"
-    assert found["unseen-attempt"].startswith("attempt 2 left no word of its end")
+    assert found["failed-before"] == "the task failed 2 times earlier and was retried; last error: OSError: b"
+    assert found["unseen-attempt"].startswith("attempt 2 has no recorded outcome")

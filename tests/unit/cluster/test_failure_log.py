@@ -13,7 +13,7 @@ def test_each_failure_is_a_line_until_there_are_too_many(caplog: pytest.LogCaptu
     failures.died("mail", 8, 3, "ValueError: still no")
     lines = logging.Formatter("%(levelname)s %(task)s %(message)s")
     assert [lines.format(one) for one in caplog.records] == [
-        "WARNING handler=mail key=7 attempt=1 run_failed why=runs again in 2.5 s: ValueError: no",
+        "WARNING handler=mail key=7 attempt=1 run_failed why=retrying in 2.5 s: ValueError: no",
         "ERROR handler=mail key=8 attempt=3 task_died why=ValueError: still no",
     ]
     for key in range(10 * LINES_A_SECOND_MAX):

@@ -42,15 +42,15 @@ def node(name: str, *others: str, leads: bool = False, ready: bool = True, **cou
 def test_a_cluster_is_well_when_all_are_ready_one_leads_and_no_key_is_in_doubt() -> None:
     found = health([node("a", "b", leads=True), node("b", "a")])
     assert found.is_well
-    assert found.sentences == ("2 of 2 nodes are ready, a leads",)
+    assert found.sentences == ("2 of 2 nodes are ready; the leader is a",)
 
 
 def test_what_is_not_well_is_said() -> None:
     a, b = node("a", "b", leads=True), node("b", "a")
     assert not health([a]).is_well
-    assert health([a]).sentences == ("1 of 2 nodes are ready, a leads",)
+    assert health([a]).sentences == ("1 of 2 nodes are ready; the leader is a",)
     assert not health([a, replace(b, ready=False)]).is_well
-    assert health([replace(a, is_leader=False), b]).sentences == ("2 of 2 nodes are ready, none of them leads",)
+    assert health([replace(a, is_leader=False), b]).sentences == ("2 of 2 nodes are ready; there is no leader",)
     assert not health([replace(a, is_leader=False), b]).is_well
     assert not health([]).is_well
 
@@ -83,10 +83,10 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryNode]:
 
 def test_status_without_a_key_says_it_and_ends_with_1_when_something_wants_a_look(shown: MemoryNode) -> None:
     well = CliRunner().invoke(app, ["status"])
-    assert (well.exit_code, well.stdout) == (0, "1 of 1 nodes are ready, a leads\n")
+    assert (well.exit_code, well.stdout) == (0, "1 of 1 nodes are ready; the leader is a\n")
     shown.counters["in_doubt"] = 4
     ill = CliRunner().invoke(app, ["status"])
     assert ill.exit_code == 1
-    assert "4 keys are in doubt" in ill.stdout
+    assert "4 tasks are in doubt" in ill.stdout
     told = json.loads(CliRunner().invoke(app, ["status", "--json"]).stdout)
     assert (told["is_well"], told["counts"]["in_doubt"]) == (False, 4)

@@ -86,5 +86,5 @@ def test_a_record_of_a_stranger_or_of_a_newer_node_is_passed_over() -> None:
 
 def test_a_cursor_that_nobody_gave_is_refused() -> None:
     assert parse_cursor("") is None
-    with pytest.raises(Refused, match="'9' is no cursor"):
+    with pytest.raises(Refused, match="'9' is not a valid cursor"):
         parse_cursor("9")

@@ -81,7 +81,7 @@ def test_votes_are_given_so_that_their_number_is_odd(api: str, group: MemoryGrou
     assert run("member", "promote", "c:1", "--api", api) == (0, "3 voters: a:1, b:1, c:1\n", "")
     code, _, said = run("member", "promote", "d:1", "--api", api)
     assert code == 2
-    assert "4 votes bear the loss of no more nodes than 3" in said
+    assert "4 voters tolerate no more failures than 3" in said
     code, said, _ = run("member", "promote", "d:1", "--instead-of", "b:1", "--api", api, "--json")
     assert (code, json.loads(said)) == (0, {"group": ["a:1", "c:1", "d:1"]})
 

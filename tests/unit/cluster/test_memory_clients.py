@@ -249,7 +249,7 @@ def test_a_handler_that_fails_leaves_its_reason_in_the_log(
 ) -> None:
     with caplog.at_level(logging.WARNING):
         handle = app.submit("memory_fails")
-    assert "of handler 'memory_fails' is dead: 10 attempts failed; the last: ValueError: broken" in caplog.text
+    assert "of handler 'memory_fails' is dead: 10 attempts failed; last error: ValueError: broken" in caplog.text
     with pytest.raises(TaskDead, match="broken on purpose"):
         handle.result()
 

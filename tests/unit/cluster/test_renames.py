@@ -48,13 +48,13 @@ def test_a_task_runs_under_the_next_name_that_some_node_has(known: str, found: s
     [
         ("a", "b", ""),
         ("old", "b", ""),
-        ("old", "x", "'old' is renamed to 'b' already"),
+        ("old", "x", "'old' is already renamed to 'b'"),
         ("a", "a", "both the old and the new"),
         ("a", "c", "no node has a handler 'c'; there are: b, old, x"),
         ("b", "old", "'old' is itself renamed to 'b'"),
-        ("", "b", "not empty"),
-        ("a => b", "b", "no '=>'"),
-        ("a" * 190, "x" * 10, "more than 196 characters"),
+        ("", "b", "must not be empty"),
+        ("a => b", "b", "or contain ' => '"),
+        ("a" * 190, "x" * 10, "longer than 196 characters"),
     ],
 )
 def test_a_rename_that_makes_no_sense_is_refused(old: str, new: str, why: str) -> None:

@@ -88,7 +88,7 @@ def test_after_the_last_attempt_all_of_them_are_told() -> None:
         record = again(desk, record, f"boom {attempt}", attempt)[2]
     verdict = desk.judge(record, BROKEN, "boom 3\ntrace")
     assert verdict.after_s is None
-    assert verdict.reason == "3 attempts failed; the last: boom 3\ntrace"
+    assert verdict.reason == "3 attempts failed; last error: boom 3\ntrace"
     attempts = desk.attempts(record, 3, "boom 3\ntrace", NOW_MS + 3)
     assert [tuple(each) for each in attempts] == [
         (attempt, NOW_MS + attempt, "node1", f"boom {attempt}") for attempt in (1, 2, 3)

@@ -29,7 +29,7 @@ def test_a_broker_that_does_not_know_the_password_is_refused() -> None:
     login = log_in("SCRAM-SHA-256", "user", "pencil", NONCE)
     next(login)
     login.send(CHALLENGE)
-    with pytest.raises(Refused, match="another one"):
+    with pytest.raises(Refused, match="signature is invalid"):
         login.send(b"v=AAAA")
 
 
@@ -37,7 +37,7 @@ def test_a_broker_that_does_not_know_the_password_is_refused() -> None:
 def test_an_answer_that_is_no_challenge_is_refused(challenge: bytes) -> None:
     login = log_in("SCRAM-SHA-256", "user", "pencil", NONCE)
     next(login)
-    with pytest.raises(Refused, match="none of SCRAM"):
+    with pytest.raises(Refused, match="invalid SCRAM response"):
         login.send(challenge)
 
 
@@ -50,5 +50,5 @@ def test_a_refusal_says_why() -> None:
     answer = bytes(4) + struct.pack(">hh", 58, len(why)) + why + struct.pack(">i", 0)
     with pytest.raises(Refused, match="invalid credentials"):
         read_authenticated(answer)
-    with pytest.raises(Refused, match="only PLAIN"):
+    with pytest.raises(Refused, match="it supports: PLAIN"):
         read_handshake(bytes(4) + struct.pack(">hih", 33, 1, 5) + b"PLAIN")

@@ -154,9 +154,9 @@ def test_what_was_fired_and_skipped_is_shown(node: Node, address: str) -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--every", "1s", "--cron", "@daily"], "give one of cron, every and at"),
-        ([], "give one of cron, every and at"),
-        (["--every", "0.5s"], "use 1 s to 366 days"),
+        (["--every", "1s", "--cron", "@daily"], "give exactly one of cron, every and at"),
+        ([], "give exactly one of cron, every and at"),
+        (["--every", "0.5s"], "every must be 1 s to 366 days"),
         (["--every", "soon"], "'soon', which is not a duration"),
         (["--every", "9s", "--jitter", "9s"], "its jitter must be shorter"),
         (["--every", "9s", "--priority", "top"], "priority 'top': use one of"),

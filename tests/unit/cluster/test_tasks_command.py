@@ -75,7 +75,7 @@ def test_a_task_is_explained_with_what_happened_to_it(keys: dict[str, int]) -> N
     ended = CliRunner().invoke(app, ["explain", str(keys["listed_broken"])])
     first, why, advice, title, *story = ended.stdout.splitlines()
     assert first == f"{keys['listed_broken']} listed_broken dead"
-    assert "it failed for good" in why
+    assert "the task failed permanently" in why
     assert "no [/path] \\x1b[2J there" in why
     assert f"`quorate dead retry {keys['listed_broken']}`" in advice
     assert (title, len(story)) == ("history", 3)

@@ -39,11 +39,11 @@ def test_nothing_is_changed_where_it_would_not_help(members: str, away: str, oth
         ("ab", "c", "", ""),
         ("abc", "d", "a", ""),
         ("bcd", "d", "a", ""),  # asked again after it was done
-        ("abc", "d", "", "4 votes bear the loss of no more nodes than 3"),
-        ("abcdefg", "hi", "", "9 votes are too many"),
-        ("abc", "d", "e", "e has no vote to give"),
-        ("abc", "d", "d", "d has no vote to give"),
-        ("abc", "a", "a", "cannot get a vote and lose it"),
+        ("abc", "d", "", "4 voters tolerate no more failures than 3"),
+        ("abcdefg", "hi", "", "9 voters are too many"),
+        ("abc", "d", "e", "e is not a voter"),
+        ("abc", "d", "d", "d is not a voter"),
+        ("abc", "a", "a", "cannot be both promoted and replaced"),
     ],
 )
 def test_votes_are_odd_and_seven_at_most(members: str, chosen: str, instead_of: str, why: str) -> None:
