@@ -16,7 +16,18 @@ NOTE_CHARS_MAX = 200
 class Context:
     """Given to handlers that have a parameter named `context`. Belongs to one run of one task."""
 
-    __slots__ = ("_io_s", "_is_cancelled", "_report", "_trace", "attempt", "handler", "key", "kind", "lost_attempts")
+    __slots__ = (
+        "_io_s",
+        "_is_cancelled",
+        "_report",
+        "_trace",
+        "attempt",
+        "handler",
+        "key",
+        "kind",
+        "lost_attempts",
+        "metadata",
+    )
 
     def __init__(
         self,
@@ -27,6 +38,7 @@ class Context:
         kind: str = "",
         trace: str = "",
         lost_attempts: int = 0,
+        metadata: bytes = b"",
         report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
         is_cancelled: Callable[[], bool] = lambda: False,
     ) -> None:
@@ -35,6 +47,7 @@ class Context:
         self.handler = handler
         self.kind = kind
         self.lost_attempts = lost_attempts  # earlier attempts that ended without an outcome, as when a worker died
+        self.metadata = metadata  # `NewTask.metadata`, for libraries such as quorate.celery
         self._trace = trace
         self._report = report
         self._is_cancelled = is_cancelled

@@ -102,6 +102,7 @@ class Task(NamedTuple):
     stored_s: float = 0.0
     answered: int = 0
     trace: str = ""
+    metadata: bytes = b""  # stored with the task by its submitter; the executor only passes it on to the context
 
 
 class Sample(NamedTuple):

@@ -1,6 +1,6 @@
-"""For applications written for Celery: `from quorate.celery import Celery, shared_task`. See docs/use/celery.md.
+"""A Celery-compatible API: `from quorate.celery import Celery, shared_task`. See docs/use/celery.md.
 
-Its modules have the names that they have there: `from quorate.celery.schedules import crontab`.
+Submodules have the same names as in Celery, for example `from quorate.celery.schedules import crontab`.
 """
 
 import sys

@@ -1,4 +1,5 @@
-"""Applications written for Celery run on Quorate: the same names become handlers, submits and schedules. `quorate.celery` is the door.
+"""Runs applications that were written for Celery: tasks become handlers, and `beat_schedule` becomes cluster schedules.
 
-It never imports Celery. What has no counterpart here is refused, or told once in a warning, with the way to do it.
+Applications import it as `quorate.celery`; Celery itself is never imported. An unsupported feature either raises `Refused` or produces
+one `CeleryDifference` warning, and the message names the alternative.
 """

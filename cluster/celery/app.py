@@ -1,4 +1,4 @@
-"""`Celery`: an application with its settings, its tasks and its schedules, as the same name in Celery has them.
+"""Defines `Celery`, an application with its settings, tasks and schedules.
 
     app = Celery("shop", broker="quorate://10.0.0.1:7101,10.0.0.2:7101")
 
@@ -6,29 +6,33 @@
     def add(a, b):
         return a + b
 
-Nodes run its tasks when they load the module: `quorate node --handlers shop.tasks`.
+A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from quorate.cluster.celery import discovery, django_site, results
-from quorate.cluster.celery.canvas import Signature
+from quorate.cluster.celery.canvas import Signature, is_batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.current import make_current
-from quorate.cluster.celery.declaration import declare, make_task, task_name
+from quorate.cluster.celery.declaration import declare, initialize, task_class, task_name
 from quorate.cluster.celery.differences import tell
 from quorate.cluster.celery.schedules import Entry, entry_of, prefix_of, schedule_of
+from quorate.cluster.celery.serialization import StoredCall, dump_call
 from quorate.cluster.celery.settings import OF_HANDLERS, Settings
 from quorate.cluster.celery.signals import Signal
-from quorate.cluster.celery.submits import NamedTask, submit
+from quorate.cluster.celery.submit_options import unused_options
+from quorate.cluster.celery.submits import NamedTask, submit, uses_json
 from quorate.cluster.celery.task import Task as BaseTask
-from quorate.cluster.celery.task_options import QUEUE
+from quorate.cluster.celery.time_zone import zone_of
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.schedule import Schedule
 from quorate.executor.handlers.hooks import on_modules_loaded
 from quorate.executor.handlers.registry import qualified_name
 
@@ -37,17 +41,43 @@ if TYPE_CHECKING:
 
 
 class ScheduleChanges(NamedTuple):
-    """What `sync_schedules` did, by name."""
+    """The names of the schedules that `sync_schedules` added or changed, and of those that it removed."""
 
     changed: list[str]
     removed: list[str]
 
 
-class Celery:
-    """`main`: its name. `broker`: the API addresses of nodes, by default $QUORATE_API. `task_cls`: the class of its tasks. Other keywords
-    are settings."""
+class _TaskClass:
+    """Implements `app.Task`. A class that is given by name is imported on first use."""
 
-    Task = BaseTask
+    def __get__(self, app: Celery | None, owner: type | None = None) -> type[BaseTask]:
+        given = BaseTask if app is None else app.task_cls
+        found: type[BaseTask] = discovery.object_named(given) if isinstance(given, str) else given
+        return found
+
+    def __set__(self, app: Celery, kind: type[BaseTask]) -> None:
+        app.task_cls = kind
+        for rebuild in app._rebuilds.values():  # Celery creates tasks lazily, so earlier ones get the class too
+            rebuild()
+
+
+class Celery:
+    """A Celery application whose tasks run on a Quorate cluster.
+
+    Args:
+        main: The application's name. `sync_schedules` requires one.
+        broker: API addresses of nodes, such as "quorate://10.0.0.1:7101,10.0.0.2:7101". Defaults to $QUORATE_API.
+        backend: Ignored with a warning, because the cluster stores results.
+        include: Modules that workers import at startup.
+        task_cls: The base class of the tasks, or its name. You can also assign to `app.Task`.
+        config_source: Passed to `config_from_object`.
+        namespace: The prefix of setting names, such as "CELERY".
+        set_as_current: Whether `@shared_task` tasks join this application.
+        **settings: Any other settings.
+    """
+
+    Task = _TaskClass()
+    task_cls: type[BaseTask] | str = BaseTask
 
     def __init__(
         self,
@@ -56,39 +86,43 @@ class Celery:
         broker: str | Sequence[str] | None = None,
         backend: object = None,
         include: Sequence[str] | str = (),
-        task_cls: type[BaseTask] | None = None,
+        task_cls: type[BaseTask] | str | None = None,
         config_source: object = None,
         namespace: str | None = None,
         set_as_current: bool = True,
         **settings: Any,
     ) -> None:
         self.main, self.connection = main, Connection(lambda: self.conf.broker_url)
-        self.task_cls = task_cls or self.Task
+        self.task_cls = task_cls or self.task_cls
         self.tasks: dict[str, BaseTask] = {}
         self.on_after_configure, self.on_after_finalize = Signal(), Signal()
         self.control = Control(self)
+        self._rebuilds: dict[str, Callable[[], None]] = {}
         self._related: list[tuple[discovery.Packages, str | None]] = []
         self._periodic: dict[str, Entry] = {}
         self._conf = Settings(self._changed, tell)
-        given = {"broker_url": broker, "result_backend": backend, "include": include, **settings}
+        self._conf.set_namespace(namespace)
+        given = {"broker_url": broker, "result_backend": backend, "include": include}
         self._conf.update({name: value for name, value in given.items() if value})
+        self._conf.update({name: value for name, value in settings.items() if value is not None})
         if config_source is not None:
-            self.config_from_object(config_source, namespace=namespace)
+            self.config_from_object(config_source)
         _applications.append(self)
         if set_as_current:
             self.set_current()
 
     @property
     def conf(self) -> Settings:
+        """The application's settings."""
         return self._conf
 
     @property
     def client(self) -> Client:
-        """Of Quorate, for all that Celery has no name for. Raises `SettingsError` where no cluster is named."""
+        """The Quorate `Client`, for features that Celery lacks. Raises `SettingsError` if no cluster address is set."""
         return self.connection.client
 
     def set_current(self) -> None:
-        """Tasks of `@shared_task` belong to it from now on."""
+        """Make this the current application, which all `@shared_task` tasks join."""
         make_current(self)
 
     set_default = set_current
@@ -96,34 +130,51 @@ class Celery:
     def config_from_object(
         self, source: object, silent: bool = False, force: bool = False, namespace: str | None = None
     ) -> None:
-        """Read when a setting is first asked for."""
-        self.conf.add_source(partial(discovery.settings_of, source, namespace))
+        """Take settings from `source`, replacing the source of an earlier call.
+
+        Args:
+            source: A mapping, a module or another object, or the name of one, such as "django.conf:settings".
+            silent: Ignore a source that cannot be imported.
+            force: Read the source now instead of when a setting is first used.
+            namespace: The prefix of setting names, such as "CELERY".
+        """
+        self.conf.set_namespace(namespace)
+        self.conf.set_source(partial(discovery.settings_of, source, is_optional=silent))
         if force:
             self.conf.load()
 
     def task(self, *function: Callable[..., Any], **options: Any) -> Any:
-        """A decorator, with or without options: those of Celery."""
+        """Decorate a function to make it a task. Use it as `@app.task`, or with Celery's options as `@app.task(bind=True)`."""
         if function:
             return self.add_task(function[0], options)
         return partial(self.add_task, options=options)
 
     def add_task(self, function: Callable[..., Any], options: Mapping[str, Any]) -> BaseTask:
-        """Raises `Refused` when another function has its name."""
+        """Make `function` a task with these options and return it. Raises `Refused` if another function has the same task name."""
         rest = dict(options)
         name = rest.pop("name", None) or task_name(function, self.main)
-        kind = rest.pop("base", None) or self.task_cls
+        base = rest.pop("base", None)
         known = self.tasks.get(name)
         if known is not None and qualified_name(known) != qualified_name(function):
             raise Refused(
-                f"two tasks are named {name!r}: {qualified_name(known)} and {qualified_name(function)}; give one another name="
+                f"two tasks are named {name!r}: {qualified_name(known)} and {qualified_name(function)}; rename one with name="
             )
-        return self._keep(make_task(kind, self, name, function, rest))
+        task: BaseTask = object.__new__(base or self.Task)
+
+        def build() -> None:
+            initialize(task, task_class(base or self.Task, self, name, function, rest), function)
+            self._keep(task)
+
+        build()
+        self._rebuilds[name] = build if base is None else lambda: None
+        return task
 
     def register_task(self, task: BaseTask | type[BaseTask]) -> BaseTask:
-        """One that is written as a class with a method `run`."""
+        """Register a task that is written as a class with a `run` method, and return its instance."""
         made = task() if isinstance(task, type) else task
         made.app = self
         made.name = made.name or f"{type(made).__module__}.{type(made).__name__}"
+        self._rebuilds.pop(made.name, None)
         return self._keep(made)
 
     def _keep(self, task: BaseTask) -> BaseTask:
@@ -142,13 +193,16 @@ class Celery:
     def autodiscover_tasks(
         self, packages: discovery.Packages = None, related_name: str | None = "tasks", force: bool = False
     ) -> None:
-        """By default the module `tasks` of all applications of Django. Workers import them when they start."""
+        """Have workers import the module `related_name` of each package. `packages` defaults to Django's installed apps.
+
+        With `force=True` the modules are also imported now.
+        """
         self._related.append((packages, related_name))
         if force:
             self.load_tasks()
 
     def load_tasks(self) -> None:
-        """Imports the modules that the application has only named. Workers do it by themselves."""
+        """Import the modules named by `include`, `imports` and `autodiscover_tasks`. Workers call this at startup."""
         django_site.set_up()
         for named in (self.conf.include, self.conf.imports):
             discovery.import_related(named or (), None)
@@ -158,13 +212,15 @@ class Celery:
     def send_task(
         self, name: str, args: Sequence[Any] | None = None, kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> results.AsyncResult:
-        """Of any program, by its name. Raises `Refused` for one that no node has."""
+        """Submit a task by name, with the options of `Task.apply_async`. Raises `Refused` if no node has the task."""
         return submit(self, NamedTask(self, name).new_task(args or (), kwargs or {}, options))
 
     def signature(self, name: str, args: Sequence[Any] = (), kwargs: Any = None, **options: Any) -> Signature:
+        """Return a `Signature` for a call of the task `name`."""
         return Signature(self.tasks.get(name) or NamedTask(self, name), args, kwargs, options.pop("options", options))
 
     def AsyncResult(self, id: object, **unused: object) -> results.AsyncResult:
+        """Return the `AsyncResult` of the task with this ID."""
         return results.AsyncResult(id, connection=self.connection)
 
     def add_periodic_task(
@@ -176,7 +232,7 @@ class Celery:
         name: str | None = None,
         **options: Any,
     ) -> str:
-        """For functions that are connected to `on_after_configure`."""
+        """Add a schedule for the call `sig` and return its name. Call it from a receiver of `on_after_configure`."""
         call = sig.clone(args, kwargs, **options)
         entry = Entry(
             name=name or repr(call),
@@ -190,17 +246,20 @@ class Celery:
         return entry.name
 
     def sync_schedules(self) -> ScheduleChanges:
-        """Makes the cluster's schedules those of this application: run it at each deployment. What is gone from `beat_schedule` is removed,
-        what others made is left alone. Raises `Refused`."""
+        """Update the cluster's schedules to match this application, and return the changes. Run it at every deployment.
+
+        Schedules that the application no longer defines are removed. Schedules that it did not create are left alone.
+
+        Raises:
+            Refused: The application has no name, or a schedule is invalid.
+        """
         prefix = prefix_of(self.main)
         self.load_tasks()
         self._periodic.clear()
         self.on_after_configure.send(self)
         self.on_after_finalize.send(self)
         entries = {name: entry_of(name, given) for name, given in self.conf.beat_schedule.items()} | self._periodic
-        wanted = [schedule_of(entry, prefix, str(self.conf.timezone or "UTC")) for entry in entries.values()]
-        if any(entry.options.get("queue") for entry in entries.values()):
-            tell(QUEUE)
+        wanted = [self._schedule(entry, prefix) for entry in entries.values()]
         calls, names = self.client.schedules, {one.name for one in wanted}
         gone = [one.name for one in calls.list(coming=0) if one.name.startswith(prefix) and one.name not in names]
         changed = [one.name for one in wanted if calls.add_made(one, replace=True)]
@@ -208,14 +267,38 @@ class Celery:
             calls.remove(name)
         return ScheduleChanges(changed, gone)
 
+    def _schedule(self, entry: Entry, prefix: str) -> Schedule:
+        task = self.tasks.get(entry.task)
+        for sentence in unused_options(entry.task, entry.options):
+            tell(sentence)
+        for option in ("countdown", "eta", "headers", "ignore_result"):
+            if entry.options.get(option) is not None:
+                tell(f"schedule {entry.name!r}: the option {option} is ignored")
+        if task is not None and not is_batchable(task):
+            tell(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
+        is_json = uses_json(self, entry.options.get("serializer") or (task and task.serializer))
+        args, kwargs = dump_call(StoredCall(list(entry.args), dict(entry.kwargs)), is_json=is_json)
+        return schedule_of(replace(entry, args=args, kwargs=kwargs), prefix, str(self.timezone))
+
+    @property
+    def timezone(self) -> tzinfo:
+        """The zone of `now` and of `crontab` schedules: the setting `timezone`, else Django's TIME_ZONE, else UTC.
+
+        With `enable_utc=False` the system's zone replaces UTC. Raises `SettingsError` if the zone is unknown.
+        """
+        return zone_of(self.conf.timezone, is_utc_default=bool(self.conf.enable_utc))
+
     def now(self) -> datetime:
-        return datetime.now(UTC)
+        """Return the current time in the application's time zone."""
+        return datetime.now(self.timezone)
 
     def close(self) -> None:
+        """Close the connection to the cluster. It is opened again when needed."""
         self.connection.close()
 
     def start(self, *arguments: object) -> NoReturn:
-        raise Refused("an application starts no worker: `quorate node --handlers` with the module of its tasks does")
+        """Raise `Refused`, because nodes run the tasks."""
+        raise Refused("an application cannot start a worker; run `quorate node --handlers MODULE` instead")
 
     worker_main = start
 
@@ -230,25 +313,25 @@ class Celery:
 
 
 class Control:
-    """`app.control`: what of it is about single tasks."""
+    """Implements `app.control`, of which only `revoke` is supported."""
 
     def __init__(self, app: Celery) -> None:
         self._app = app
 
     def revoke(self, task_id: object, terminate: bool = False, **unused: object) -> None:
+        """Revoke one task or a list of tasks, as `AsyncResult.revoke` does."""
         for one in task_id if isinstance(task_id, list | tuple | set) else [task_id]:
             self._app.AsyncResult(one).revoke(terminate)
 
     def __getattr__(self, name: str) -> NoReturn:
         raise AttributeError(
-            f"app.control has no {name!r} here: the command `quorate` steers and shows a cluster, as `quorate nodes`"
+            f"app.control.{name} is not supported; inspect and control the cluster with the CLI, such as `quorate nodes`"
         )
 
 
 @on_modules_loaded
 def load_applications() -> None:
-    """In a worker: what its modules have only named."""
-    django_site.begin_worker()
+    """Import the task modules of all applications when a worker starts."""
     for app in list(_applications):
         app.load_tasks()
 

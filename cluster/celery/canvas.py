@@ -1,25 +1,27 @@
-"""Calls that were written down: `add.s(2, 3)`, and a `group` of them that do not depend on each other.
+"""Defines `Signature`, a stored call such as `add.s(2, 3)`, and `group`, a set of independent calls.
 
-What runs after another task's end (`chain`, `chord`, `|`) is refused: a task that submits the next one says the same, and survives as any
-other does.
+`chain`, `chord` and `|` raise `Refused`. A task that submits the next task has the same effect as a chain.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NoReturn, Protocol
+from typing import Any, NoReturn, Protocol, TypeVar
 
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.results import AsyncResult, wait_for_all
+from quorate.cluster.celery.submit_options import NEXT
+from quorate.cluster.celery.submits import NamedTask
 from quorate.cluster.client.submit_errors import accepted
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 
-NEXT = "submit the next task at the end of the one before it: next_task.delay(value)"
+Method = TypeVar("Method")
+_batchable: list[object] = [NamedTask.apply_async]
 
 
 class Callee(Protocol):
-    """A task, or the name of one that another program has."""
+    """A task, or a reference by name to the task of another program."""
 
     name: str
 
@@ -33,8 +35,22 @@ class Callee(Protocol):
     def __call__(self, *args: Any, **kwargs: Any) -> Any: ...
 
 
+def batchable(apply_async: Method) -> Method:
+    """Mark an `apply_async` method that only submits the task, so that a group may bypass it to submit in one request."""
+    _batchable.append(apply_async)
+    return apply_async
+
+
+def is_batchable(task: Callee) -> bool:
+    """Return False if a subclass or a test has replaced the task's `apply_async`."""
+    return getattr(task.apply_async, "__func__", None) in _batchable
+
+
 class Signature:
-    """A call of `task`. Arguments that are given when it is submitted come before its own, unless it is `immutable`."""
+    """A stored call of `task`, with its arguments and `apply_async` options.
+
+    Arguments that are added later come before the stored ones. An `immutable` signature ignores them.
+    """
 
     def __init__(
         self,
@@ -50,15 +66,18 @@ class Signature:
 
     @property
     def task(self) -> str:
+        """The name of the task."""
         return self.type.name
 
     name = task
 
     def set(self, **options: Any) -> Signature:
+        """Add `apply_async` options and return this signature."""
         self.options.update(options)
         return self
 
     def clone(self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any) -> Signature:
+        """Return a copy with additional arguments and options."""
         more = ((), {}) if self.immutable else (tuple(args), dict(kwargs or {}))
         return Signature(
             self.type,
@@ -69,18 +88,22 @@ class Signature:
         )
 
     def new_task(self) -> NewTask:
+        """Return the Quorate task for this call without submitting it."""
         return self.type.new_task(self.args, self.kwargs, self.options)
 
     def delay(self, *args: Any, **kwargs: Any) -> AsyncResult:
+        """Submit the call with additional arguments. Short for `apply_async(args, kwargs)`."""
         return self.apply_async(args, kwargs)
 
     def apply_async(
         self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> AsyncResult:
+        """Submit the call with additional arguments and options, as `Task.apply_async` does."""
         whole = self.clone(args, kwargs, **options)
         return self.type.apply_async(whole.args, whole.kwargs, **whole.options)
 
     def apply(self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any) -> AsyncResult:
+        """Run the call in this process, as `Task.apply` does."""
         whole = self.clone(args, kwargs, **options)
         return self.type.apply(whole.args, whole.kwargs, **whole.options)
 
@@ -89,10 +112,11 @@ class Signature:
         return self.type(*whole.args, **whole.kwargs)
 
     def __or__(self, other: object) -> NoReturn:
-        raise Refused(f"{self} | ..: there are no chains here: {NEXT}")
+        raise Refused(f"{self} | ...: chains are not supported; {NEXT}")
 
     def link(self, other: object) -> NoReturn:
-        raise Refused(f"{self}.link(..) has no counterpart: {NEXT}")
+        """Raise `Refused`, because callbacks are not supported."""
+        raise Refused(f"{self}.link() is not supported; {NEXT}")
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Signature) and (self.task, self.args, self.kwargs) == (
@@ -110,7 +134,7 @@ class Signature:
 
 
 class GroupResult:
-    """The tasks of a group, in its order."""
+    """The results of a group's tasks, in the order of the group."""
 
     def __init__(self, results: Iterable[AsyncResult]) -> None:
         self.results = list(results)
@@ -120,7 +144,7 @@ class GroupResult:
         return self.results
 
     def get(self, timeout: float | None = None, propagate: bool = True, **unused: object) -> list[Any]:
-        """The values of all. Raises as `AsyncResult.get`."""
+        """Wait for all tasks and return their values. Raises the same errors as `AsyncResult.get`."""
         return wait_for_all(self.results, timeout, propagate)
 
     join = get
@@ -155,25 +179,31 @@ class GroupResult:
 
 
 class group:
-    """Calls that are submitted together: `group(add.s(i, i) for i in range(10))()`."""
+    """Independent calls that are submitted together: `group(add.s(i, i) for i in range(10))()`.
+
+    Raises `Refused` if an element is not a `Signature`.
+    """
 
     def __init__(self, *calls: Signature | Iterable[Signature]) -> None:
         given: Any = calls[0] if len(calls) == 1 and not isinstance(calls[0], Signature) else calls
         self.tasks: list[Signature] = list(given)
         if wrong := [one for one in self.tasks if not isinstance(one, Signature)]:
-            raise Refused(f"group: {wrong[0]!r} is no call of a task: write add.s(2, 3)")
+            raise Refused(f"group: {wrong[0]!r} is not a signature; create one with task.s(...)")
 
     def apply_async(
         self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> GroupResult:
+        """Submit all calls, with additional arguments and options for each, and return a `GroupResult`."""
         calls = [one.clone(args, kwargs, **options) for one in self.tasks]
-        if not calls or calls[0].type.is_eager:
+        connections = {one.type.connection for one in calls}
+        if len(connections) != 1 or any(one.type.is_eager or not is_batchable(one.type) for one in calls):
             return GroupResult(one.apply_async() for one in calls)
-        connection = calls[0].type.connection
+        (connection,) = connections
         answers = accepted(connection.client.submit_tasks([one.new_task() for one in calls]))
         return GroupResult(AsyncResult(answer.key, connection=connection) for answer in answers)
 
     def delay(self, *args: Any, **kwargs: Any) -> GroupResult:
+        """Submit all calls with additional arguments. Short for `apply_async(args, kwargs)`."""
         return self.apply_async(args, kwargs)
 
     __call__ = delay
@@ -186,14 +216,15 @@ class group:
 
 
 def chain(*calls: object, **options: object) -> NoReturn:
-    raise Refused(f"chain(..) has no counterpart: {NEXT}")
+    """Raise `Refused`. Instead of a chain, submit the next task at the end of the previous one."""
+    raise Refused(f"chain() is not supported; {NEXT}")
 
 
 def chord(*calls: object, **options: object) -> NoReturn:
-    raise Refused(
-        "chord(..) has no counterpart: submit the group, wait for it by .get() in a task or in your program, and submit the last task then"
-    )
+    """Raise `Refused`. Instead of a chord, wait for a group and then submit the final task."""
+    raise Refused("chord() is not supported; submit a group, wait for it with .get(), then submit the final task")
 
 
 def chunks(*calls: object, **options: object) -> NoReturn:
-    raise Refused("chunks(..) has no counterpart: give a task a list, and submit one for each part")
+    """Raise `Refused`. Instead of chunks, split the list yourself and submit one task per part."""
+    raise Refused("chunks() is not supported; split the list yourself and submit one task per part")

@@ -54,8 +54,8 @@ def addresses_of(broker: object) -> str:
         scheme, mark, rest = str(url).strip().rpartition("://")
         if mark and scheme != SCHEME:  # the rest may have a password in it
             raise SettingsError(
-                f"the broker is {scheme}://..: Quorate has its own, so give the API addresses of its nodes, as in "
-                f"{SCHEME}://10.0.0.1:7101, or none and set QUORATE_API"
+                f"the broker {scheme}://... is not supported; give the API addresses of Quorate nodes, such as "
+                f"{SCHEME}://10.0.0.1:7101, or omit the broker and set QUORATE_API"
             )
         addresses.append(rest.strip("/"))
     return ",".join(addresses)

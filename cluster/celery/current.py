@@ -37,6 +37,6 @@ def share(task: Shared) -> None:
 
 
 def current_connection() -> Connection:
-    """Of the current application; without one to $QUORATE_API."""
+    """Return the connection of the current application, or one to $QUORATE_API if there is no application."""
     found: Connection = _unnamed if _app is None else _app.connection
     return found

@@ -1,4 +1,4 @@
-"""What an application of Celery asks for and is done in another way here: told once in a process, as a warning."""
+"""Warns, once per process, about each Celery feature that Quorate ignores or handles differently."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _told: set[str] = set()
 
 
 class CeleryDifference(UserWarning):
-    """The sentence says what is not done, and the way to have it here."""
+    """Warns that Quorate ignores a Celery feature or handles it differently. The message names the alternative."""
 
 
 def tell(sentence: str) -> None:
@@ -20,7 +20,7 @@ def tell(sentence: str) -> None:
 
 
 def _level_of_caller() -> int:
-    """Of the first line that is not ours, so that the warning names it."""
+    """Return the stack level of the first frame outside Quorate, so that the warning points to it."""
     level, frame = 1, sys._getframe(1)
     while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(OURS):
         level, frame = level + 1, frame.f_back

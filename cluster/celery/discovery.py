@@ -1,7 +1,4 @@
-"""Modules of tasks that an application names instead of importing them (shell): `include`, `imports` and `autodiscover_tasks`.
-
-They are imported when a worker has loaded its own modules, or by `app.load_tasks()`.
-"""
+"""Imports the modules and objects that an application refers to by name (shell)."""
 
 from __future__ import annotations
 
@@ -10,13 +7,14 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
-from quorate.cluster.celery.settings import with_namespace
-
 Packages = Callable[[], Iterable[str]] | Iterable[str] | None
 
 
 def import_related(packages: Packages, related: str | None) -> None:
-    """The module `related` of each package that has one; None: the packages themselves. `packages` None: Django's applications."""
+    """Import the module `related` of each package that has one, or the packages themselves if `related` is None.
+
+    `packages` defaults to Django's installed apps.
+    """
     if packages is None:
         found: Iterable[str] = [one.name for one in import_module("django.apps").apps.get_app_configs()]
     else:
@@ -28,16 +26,24 @@ def import_related(packages: Packages, related: str | None) -> None:
             import_module(f"{package}.{related}")
 
 
-def settings_of(source: object, namespace: str | None) -> Mapping[str, Any]:
-    """`source`: a mapping, a module or another object, or the name of one, as "django.conf:settings"."""
-    if isinstance(source, str):
-        module, _, name = source.partition(":")
-        try:
-            source = getattr(import_module(module), name) if name else import_module(module)
-        except ModuleNotFoundError:  # "shop.config.Settings"
-            module, _, name = module.rpartition(".")
-            if not module:
-                raise
-            source = getattr(import_module(module), name)
-    found = source if isinstance(source, Mapping) else {name: getattr(source, name) for name in dir(source)}
-    return with_namespace(found, namespace)
+def object_named(name: str) -> Any:
+    """Import and return "package.module", "package.module:attribute" or "package.module.attribute"."""
+    module, _, attribute = name.partition(":")
+    try:
+        return getattr(import_module(module), attribute) if attribute else import_module(module)
+    except ModuleNotFoundError:
+        module, _, attribute = module.rpartition(".")
+        if not module or not hasattr(import_module(module), attribute):
+            raise
+        return getattr(import_module(module), attribute)
+
+
+def settings_of(source: object, *, is_optional: bool) -> Mapping[str, Any]:
+    """Return the contents of a mapping or the attributes of an object. A string is the name of either."""
+    try:
+        source = object_named(source) if isinstance(source, str) else source
+    except ImportError:
+        if is_optional:
+            return {}
+        raise
+    return source if isinstance(source, Mapping) else {name: getattr(source, name) for name in dir(source)}

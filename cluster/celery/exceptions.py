@@ -1,13 +1,18 @@
-"""The exceptions that applications of Celery raise and catch, under the names that they know.
+"""The exceptions that Celery applications raise and catch, under Celery's names.
 
-Most are the ones that Quorate raises anyway, so `except` finds them wherever they come from. `SoftTimeLimitExceeded` is one: no
-`except Exception` swallows it here.
+Most are aliases of Quorate's own exceptions. Inside a task, `SoftTimeLimitExceeded` is a `BaseException`, so `except Exception` does not
+catch it.
 """
 
 from __future__ import annotations
 
-from quorate.cluster.values.errors import Refused, SettingsError, Unavailable, WaitTimeout, WasCancelled
+from typing import TYPE_CHECKING
+
+from quorate.cluster.values.errors import Refused, ResultGone, SettingsError, Unavailable, WaitTimeout, WasCancelled
 from quorate.executor import RetryLater, TaskDied, TimeLimitExceeded
+
+if TYPE_CHECKING:
+    from quorate.cluster.celery.serialization import StoredCall
 
 ImproperlyConfigured = SettingsError
 NotRegistered = Refused
@@ -19,6 +24,7 @@ WorkerLostError = TaskDied
 
 __all__ = [
     "CeleryError",
+    "EncodeError",
     "Ignore",
     "ImproperlyConfigured",
     "MaxRetriesExceededError",
@@ -37,23 +43,27 @@ __all__ = [
 
 
 class CeleryError(Exception):
-    """Root of those that are defined here."""
+    """Base class of the exceptions that this module defines."""
 
 
 class TaskError(CeleryError):
-    """Something about a task went wrong."""
+    """Base class of errors about a task."""
+
+
+class EncodeError(CeleryError, ResultGone):
+    """The task ran to its end, but its return value could not be serialized."""
 
 
 class TaskPredicate(CeleryError):
-    """Raised in a task to say how its run ends."""
+    """Base class of the exceptions that a task raises to control how its run ends."""
 
 
 class Ignore(TaskPredicate):
-    """The run is over and did not fail. The task counts as done and has no result."""
+    """Raise it to end a task without a result. The task keeps the state of its last `update_state` call, or PENDING."""
 
 
 class Reject(TaskPredicate):
-    """The run failed and is not tried again; with `requeue` it is, at once."""
+    """Raise it to fail a task without a retry. With `requeue=True` the task is delivered again immediately instead."""
 
     def __init__(self, reason: object = None, requeue: bool = False) -> None:
         super().__init__(reason, requeue)
@@ -64,11 +74,13 @@ class Reject(TaskPredicate):
 
 
 class MaxRetriesExceededError(TaskError):
-    """The task asked for one more run than it may have."""
+    """The task asked for more retries than `max_retries` allows."""
 
 
 class Retry(RetryLater, TaskPredicate):
-    """Raised by `self.retry()`: the task runs again `when` seconds later. `exc`: why."""
+    """Raised by `self.retry()`. The task runs again after `when` seconds; `exc` is the exception that caused the retry."""
+
+    call: StoredCall | None = None  # the arguments of the retry; None keeps the current ones
 
     def __init__(self, message: str | None = None, exc: BaseException | None = None, when: float = 0.0) -> None:
         why = message or f"Retry in {when:g}s" + ("" if exc is None else f": {exc!r}")

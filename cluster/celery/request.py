@@ -1,66 +1,72 @@
-"""`self.request`: what a run knows of its own task, and which run this thread, or this coroutine, is in."""
+"""Provides `self.request`, and tracks which task the current thread or coroutine is running."""
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
+from quorate.cluster.celery.exceptions import Retry
 from quorate.executor import Context
 
-# Celery has these, and here they are None
-NOT_HERE = ("callbacks", "chain", "chord", "errbacks", "eta", "expires", "group", "origin", "reply_to", "timelimit")
+ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "reply_to", "timelimit")
 
 
-@dataclass(slots=True, kw_only=True)
+class AskedRetry(NamedTuple):
+    """One call of `self.retry()`. `is_additional`: it was given new arguments and `throw=False`, so the current run continues."""
+
+    retry: Retry
+    is_additional: bool
+
+
+@dataclass(kw_only=True)
 class Request:
-    """`id` None: the task was called like a function. `retries`: runs before this one. `context`: Quorate's own of this run.
+    """Information about the current run of a task, with the attributes of Celery's `self.request`.
 
-    `owner`: the task. `has_begun`: a class of tasks with a `__call__` of its own has come to the function. `again`: another run is wanted
-    when this one ends. `told`: state and meta that the run gave itself last.
+    `id` is None if the task was called as a plain function. `context` is Quorate's own `Context` for the run. The custom `headers` of the
+    call can also be read as attributes.
     """
 
     task: str = ""
     id: str | None = None
-    args: tuple[Any, ...] = ()
-    kwargs: Mapping[str, Any] = field(default_factory=dict)
+    args: Sequence[Any] = ()
+    kwargs: dict[str, Any] = field(default_factory=dict)
     retries: int = 0
     is_eager: bool = False
+    root_id: str | None = None
+    parent_id: str | None = None
+    eta: str | None = None
+    expires: str | None = None
+    ignore_result: bool = False
     context: Context | None = None
     delivery_info: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, Any] = field(default_factory=dict)
-    around: Request | None = None
-    has_begun: bool = False
-    again: BaseException | None = None
-    owner: Any = None
-    told: tuple[str, Any] = ("", None)
+    around: Request | None = None  # the request of the task that called this one in the same thread
+    has_begun: bool = False  # a custom `__call__` has reached the task's function
+    asked_retries: list[AskedRetry] = field(default_factory=list)
+    owner: Any = None  # the task
+    told: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call
 
     @property
     def called_directly(self) -> bool:
         return self.id is None
 
     @property
-    def root_id(self) -> str | None:
-        return self.id
-
-    @property
     def correlation_id(self) -> str | None:
         return self.id
-
-    @property
-    def parent_id(self) -> None:
-        return None
 
     @property
     def hostname(self) -> str:
         return socket.gethostname()
 
-    def __getattr__(self, name: str) -> None:
-        if name not in NOT_HERE:
-            raise AttributeError(f"a request has no {name!r}")
+    def __getattr__(self, name: str) -> Any:
+        headers = vars(self).get("headers", {})
+        if name not in headers and name not in ALWAYS_NONE:
+            raise AttributeError(f"the request has no attribute {name!r}")
+        return headers.get(name)
 
     def get(self, name: str, default: Any = None) -> Any:
         return getattr(self, name, default)
@@ -80,14 +86,22 @@ def running(request: Request) -> Iterator[None]:
 
 
 def request_of(task: str) -> Request:
-    """Of the innermost run of this task; an empty one outside of any."""
+    """Return the request of the innermost run of this task, or an empty request if it is not running."""
     found = _running.get()
     while found is not None and found.task != task:
         found = found.around
     return Request(task=task) if found is None else found
 
 
+def parent_request() -> Request | None:
+    """Return the request of the innermost running task that was not called as a plain function."""
+    found = _running.get()
+    while found is not None and found.called_directly:
+        found = found.around
+    return found
+
+
 def running_task() -> Any:
-    """The innermost."""
+    """Return the innermost running task, or None."""
     found = _running.get()
     return None if found is None else found.owner

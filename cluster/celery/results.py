@@ -1,14 +1,8 @@
-"""`AsyncResult`: a task by its id, and `EagerResult`: of one that ran here at once.
-
-An id is the key of the task as text. What a task raised is raised again by `get`: the class itself where this process knows it, else
-`TaskDead`, whose `was(..)` tells the class by name.
-"""
+"""Defines `AsyncResult`, which follows a submitted task, and `EagerResult` for a task that ran in this process."""
 
 from __future__ import annotations
 
 import json
-import re
-import sys
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -16,20 +10,28 @@ from typing import TYPE_CHECKING, Any
 from quorate.cluster.celery import states
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.current import current_connection
-from quorate.cluster.celery.exceptions import TaskRevokedError
+from quorate.cluster.celery.exceptions import EncodeError, TaskRevokedError
+from quorate.cluster.celery.serialization import StoredResult, load_result
+from quorate.cluster.celery.stored_errors import is_expired_retry, raised_by, without_note
 from quorate.cluster.celery.submit_options import key_of, known_key
 from quorate.cluster.values.errors import ResultGone, TaskDead
 from quorate.cluster.values.task import TaskState, TaskStatus
+from quorate.executor.errors import ValueLost
 
 if TYPE_CHECKING:
     from quorate.cluster.client.handles import TaskHandle
 
 FOREVER_S = 10 * 365 * 86_400.0
-NOW_S = 5.0  # for the result of a task that is over
+NOW_S = 5.0  # timeout for reading the result of a finished task
 
 
 class AsyncResult:
-    """`connection`: of the application; by default that of the current one. Ids of tasks that Celery ran are PENDING for ever, as there."""
+    """The state and result of a task.
+
+    Args:
+        id: The task ID, which is the task's key as a string. An ID that Celery assigned stays PENDING forever.
+        connection: The application's connection. Defaults to that of the current application.
+    """
 
     def __init__(self, id: object, *, connection: Connection | None = None, **unused: object) -> None:
         self.id = str(id)
@@ -37,75 +39,99 @@ class AsyncResult:
 
     @property
     def task_id(self) -> str:
+        """The task ID, the same as `id`."""
         return self.id
 
     @property
     def handle(self) -> TaskHandle:
-        """What Quorate itself has of a task. Raises `Refused` where the id is none."""
+        """Quorate's own `TaskHandle` for the task. Raises `Refused` if the ID is not a Quorate task ID."""
         from quorate.cluster.client.handles import TaskHandle
 
         return TaskHandle((self._connection or current_connection()).client, key_of(self.id))
 
     def get(self, timeout: float | None = None, propagate: bool = True, **unused: object) -> Any:
-        """What the task returned, as soon as it has. Raises what it raised, `TimeoutError`, `TaskRevokedError`; without `propagate` the
-        exception of the task is returned."""
-        try:
-            return self.handle.result(FOREVER_S if timeout is None else float(timeout))
-        except TaskDead as dead:
-            error = self._failure(dead)
-            if propagate:
-                raise error from (None if error is dead else dead)
-            return error
+        """Wait for the task and return its value. A task that raised `Ignore` returns None.
+
+        Args:
+            timeout: Seconds to wait. None waits forever.
+            propagate: If false, return the exception of a failed or revoked task instead of raising it.
+
+        Raises:
+            Exception: The task's own exception, or `TaskDead` if that cannot be rebuilt in this process.
+            SoftTimeLimitExceeded: The task exceeded its time limit.
+            TaskRevokedError: The task was revoked or expired.
+            TimeoutError: The task did not finish in time.
+            EncodeError: The task's return value could not be serialized.
+            ResultGone: The result has expired.
+        """
+        state, value = self._wait(FOREVER_S if timeout is None else float(timeout))
+        if state not in states.PROPAGATE_STATES:
+            return value if state == states.SUCCESS else None
+        if propagate:
+            raise value
+        return value
 
     def wait(self, timeout: float | None = None, propagate: bool = True, **unused: object) -> Any:
+        """The same as `get`."""
         return self.get(timeout, propagate)
 
     @property
     def state(self) -> str:
+        """The task's state, such as PENDING, STARTED, RETRY, SUCCESS, FAILURE, REVOKED or one set by `update_state`."""
         status = self._status()
-        return states.PENDING if status is None else _told(status)[0] or states.OF_TASKS[status.state]
+        if status is None:
+            return states.PENDING
+        if status.state is TaskState.DONE:
+            return self._finished().state
+        if status.state is TaskState.DEAD and is_expired_retry(status.error, status.error_classes):
+            return states.REVOKED
+        return _reported(status)[0] or states.OF_TASKS[status.state]
 
     status = state
 
     @property
     def result(self) -> Any:
-        """The value, the exception of a task that failed, or what `update_state` told last. None if it is kept no more."""
+        """The return value, the exception, or the `meta` of the last `update_state` call. None if the result has expired."""
         status = self._status()
         if status is None:
             return None
-        if states.OF_TASKS[status.state] not in states.READY_STATES:
-            return _told(status)[1]
-        with suppress(ResultGone):
-            return self.get(NOW_S, propagate=False)
+        if states.OF_TASKS[status.state] in states.READY_STATES:
+            return self._finished().value
+        return _reported(status)[1]
 
     info = result
 
     @property
     def traceback(self) -> str | None:
+        """The error and traceback of a failed task, or None."""
         status = self._status()
-        return None if status is None else status.error
+        return None if status is None or status.error is None else without_note(status.error)
 
     def ready(self) -> bool:
+        """Return whether the state is SUCCESS, FAILURE or REVOKED."""
         return self.state in states.READY_STATES
 
     def successful(self) -> bool:
+        """Return whether the state is SUCCESS."""
         return self.state == states.SUCCESS
 
     def failed(self) -> bool:
+        """Return whether the state is FAILURE."""
         return self.state == states.FAILURE
 
     def revoke(self, terminate: bool = False, **unused: object) -> None:
-        """It does not begin any more. One that runs goes on, unless you `terminate` it: then it is interrupted, and ended by force after a
-        second. What began within the last second may not be known to run, and is interrupted in any case."""
-        status = self._status()
-        if status is not None and (terminate or status.state is not TaskState.RUNNING):
+        """Prevent the task from starting or being retried.
+
+        A running attempt continues. With `terminate=True` it is interrupted, and killed if it has not stopped after one second.
+        """
+        if known_key(self.id) is not None:
             self.handle.cancel(kill=terminate)
 
     def forget(self) -> None:
-        """Nothing to do: results are kept for a time, and then gone."""
+        """Do nothing. The cluster deletes results when they expire."""
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, AsyncResult) and other.id == self.id
+        return self.id == (other.id if isinstance(other, AsyncResult) else other)
 
     def __hash__(self) -> int:
         return hash(self.id)
@@ -119,14 +145,37 @@ class AsyncResult:
     def _status(self) -> TaskStatus | None:
         return None if known_key(self.id) is None else self.handle.status()
 
-    def _failure(self, dead: TaskDead) -> BaseException:
-        if isinstance(dead, TaskRevokedError) or dead.classes:
-            return raised_by(dead)
-        return TaskRevokedError(str(dead)) if self.handle.status().state is TaskState.EXPIRED else dead
+    def _finished(self) -> StoredResult:
+        with suppress(ResultGone):
+            return self._wait(NOW_S)
+        return StoredResult(states.SUCCESS, None)
+
+    def _wait(self, timeout_s: float) -> StoredResult:
+        """Return the final state with the value or the exception. Raises `TimeoutError` and `ResultGone`."""
+        try:
+            result = load_result(self.handle.result(timeout_s))
+        except TaskDead as dead:
+            return self._failure(dead)
+        except ResultGone as gone:
+            if not isinstance(gone.__cause__, ValueLost):
+                raise
+            return StoredResult(states.FAILURE, EncodeError(str(gone)))
+        if result.state == states.REVOKED:
+            return StoredResult(states.REVOKED, TaskRevokedError(f"task {self.id} was revoked: {result.value}"))
+        return result
+
+    def _failure(self, dead: TaskDead) -> StoredResult:
+        if isinstance(dead, TaskRevokedError):
+            return StoredResult(states.REVOKED, dead)
+        if not dead.classes and self.state == states.REVOKED:
+            return StoredResult(states.REVOKED, TaskRevokedError(str(dead)))
+        error = raised_by(dead)
+        error.__cause__ = None if error is dead else dead
+        return StoredResult(states.FAILURE, error)
 
 
 class EagerResult(AsyncResult):
-    """`value`: what the task returned or raised."""
+    """The result of a task that ran in this process. `value` is its return value or its exception."""
 
     def __init__(self, id: object, value: Any, state: str, traceback: str | None = None) -> None:
         super().__init__(id)
@@ -157,26 +206,11 @@ class EagerResult(AsyncResult):
         return self._traceback
 
     def revoke(self, terminate: bool = False, **unused: object) -> None:
-        """It is over."""
+        """Do nothing, because the task has already run."""
 
 
-def raised_by(dead: TaskDead) -> BaseException:
-    """The exception that the task raised, if its class was imported here and can be made of a text; else `dead`."""
-    module, _, name = (dead.classes[0] if dead.classes else "").rpartition(".")
-    # Ours are stored without the name of the package that holds all
-    places = [sys.modules[one] for one in (module, f"quorate.{module}") if one in sys.modules]
-    kind = next((getattr(place, name) for place in places if hasattr(place, name)), None)
-    if not isinstance(kind, type) or not issubclass(kind, Exception):
-        return dead
-    said = re.search(rf"(?:^|: ){re.escape(name)}: (.*?)(?:\nTraceback \(|\Z)", str(dead), re.DOTALL)
-    try:
-        return kind(said[1] if said else str(dead))
-    except Exception:  # it wants more than a text
-        return dead
-
-
-def _told(status: TaskStatus) -> tuple[str | None, Any]:
-    """State and meta of the last `update_state` of a run."""
+def _reported(status: TaskStatus) -> tuple[str | None, Any]:
+    """Return the state and metadata of a running task's last `update_state` call."""
     if status.state is not TaskState.RUNNING or status.progress is None:
         return None, None
     try:
@@ -187,6 +221,6 @@ def _told(status: TaskStatus) -> tuple[str | None, Any]:
 
 
 def wait_for_all(results: list[AsyncResult], timeout: float | None, propagate: bool) -> list[Any]:
-    """Their values, in order. Raises as `get`."""
+    """Return the values of all `results` in order. Raises the same errors as `AsyncResult.get`."""
     end_s = None if timeout is None else time.monotonic() + timeout
     return [one.get(None if end_s is None else max(0.0, end_s - time.monotonic()), propagate) for one in results]

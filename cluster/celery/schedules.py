@@ -26,7 +26,7 @@ MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", 
 
 
 class Field(NamedTuple):
-    """Of a cron expression: its numbers, and the names that stand for them."""
+    """One field of a cron expression, with its range and the names of its values."""
 
     name: str
     first: int
@@ -81,7 +81,7 @@ class Field(NamedTuple):
 
     def _wrong(self, spec: object) -> Refused:
         return Refused(
-            f"crontab: {self.name}={spec!r}: use numbers from {self.first} to {self.last}, *, */2, 1-5 or 1,3"
+            f"crontab: {self.name}={spec!r} is invalid; use numbers from {self.first} to {self.last}, in a form such as *, */2, 1-5 or 1,3"
         )
 
 
@@ -93,7 +93,13 @@ MONTH_OF_YEAR = Field("month_of_year", 1, 12, MONTHS)
 
 
 class crontab:
-    """When minute, hour, day of the week, day of the month and month all fit. Raises `Refused`."""
+    """A schedule that fires when all five fields match, in the application's time zone.
+
+    Each field is a number, a collection of numbers, or cron syntax such as "*/15" or "mon-fri".
+
+    Raises:
+        Refused: A field is invalid, or cron cannot express the combination of `day_of_month` and `day_of_week`.
+    """
 
     def __init__(
         self,
@@ -112,14 +118,14 @@ class crontab:
                 weekdays = f"*/7,{weekdays}"
             else:
                 raise Refused(
-                    f"crontab: cron cannot say that day_of_month={day_of_month!r} and day_of_week={day_of_week!r} must both fit: "
-                    "give one of them, and look for the other in the task"
+                    f"crontab: cron cannot express that day_of_month={day_of_month!r} and day_of_week={day_of_week!r} must both match; "
+                    "specify one of them and check the other in the task"
                 )
         self.text = " ".join((MINUTE.text(minute), HOUR.text(hour), days, MONTH_OF_YEAR.text(month_of_year), weekdays))
 
     @classmethod
     def from_string(cls, text: str) -> crontab:
-        """Five fields, as cron has them."""
+        """Return the schedule for a five-field cron expression."""
         minute, hour, day_of_month, month_of_year, day_of_week = text.split()
         return cls(minute, hour, day_of_week, day_of_month, month_of_year)
 
@@ -134,7 +140,7 @@ class crontab:
 
 
 class schedule:
-    """An interval: seconds, or a timedelta."""
+    """A schedule that fires at a fixed interval, given in seconds or as a timedelta."""
 
     def __init__(self, run_every: float | timedelta, relative: bool = False, **unused: object) -> None:
         self.run_every = run_every if isinstance(run_every, timedelta) else timedelta(seconds=run_every)
@@ -144,14 +150,14 @@ class schedule:
 
 
 def when(given: object, zone: str) -> ScheduleOptions:
-    """Of the `schedule` of an entry. Raises `Refused`."""
+    """Translate the `schedule` of an entry. Raises `Refused`."""
     if isinstance(given, crontab):
         return {"cron": given.text, "zone": zone}
     if isinstance(given, int | float | timedelta) and not isinstance(given, bool):
         given = schedule(given)
     if isinstance(given, schedule):
         return {"every_s": given.run_every.total_seconds()}
-    raise Refused(f"schedule {given!r}: use seconds, a timedelta, or crontab(..) of quorate.celery")
+    raise Refused(f"schedule {given!r} is not supported; use seconds, a timedelta or quorate.celery.crontab")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,9 +173,9 @@ class Entry:
 
 
 def entry_of(name: str, given: Mapping[str, Any]) -> Entry:
-    """As it stands in `beat_schedule`. Raises `Refused`."""
+    """Read one entry of `beat_schedule`. Raises `Refused`."""
     if missing := {"task", "schedule"} - given.keys():
-        raise Refused(f"beat_schedule[{name!r}] has no {min(missing)!r}: give a task and a schedule")
+        raise Refused(f"beat_schedule[{name!r}] has no {min(missing)!r}; every entry needs a task and a schedule")
     task = given["task"]
     return Entry(
         name=name,
@@ -192,7 +198,7 @@ def schedule_of(entry: Entry, prefix: str, zone: str) -> Schedule:
             expires = expires.total_seconds()
         if not isinstance(expires, int | float):
             raise Refused(
-                f"beat_schedule[{entry.name!r}]: expires={expires!r}: give seconds, counted from each fire time"
+                f"beat_schedule[{entry.name!r}]: expires={expires!r} is not supported; give the number of seconds after each firing"
             )
         options["expires_s"] = float(expires)
     options["priority"] = priority_name(entry.options.get("priority"))
@@ -204,7 +210,7 @@ def schedule_of(entry: Entry, prefix: str, zone: str) -> Schedule:
 
 
 def prefix_of(application: str | None) -> str:
-    """Of the names of all schedules that an application has made, and of no other's. Raises `Refused`."""
+    """Return the name prefix that identifies the schedules of this application. Raises `Refused`."""
     if not application:
-        raise Refused('an application without a name cannot tell its schedules from others: write Celery("shop", ..)')
+        raise Refused('an application without a name cannot identify its own schedules; name it, as in Celery("shop")')
     return f"celery:{application.replace('%', '%25').replace(':', '%3A')}:"

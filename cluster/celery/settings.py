@@ -1,14 +1,14 @@
-"""`app.conf`: the settings of Celery that mean something here, and a sentence for those that would change what happens (pure).
+"""Implements `app.conf`, with a warning for each unsupported setting that would change behavior (pure).
 
-All names are kept, so an application finds again what it has set. Names in capitals, of before Celery 4 or with a namespace, become those
-of today. What is given by `config_from_object` is read when a setting is first asked for, as there may be no Django before.
+Every name is stored, so an application can read back its own settings. Names from before Celery 4 and names with a namespace prefix are
+converted to the current lowercase names. The source of `config_from_object` is read on first use, because Django may not be set up earlier.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
 from contextvars import ContextVar
+from copy import deepcopy
 from typing import Any
 
 Source = Callable[[], Mapping[str, Any]]
@@ -20,6 +20,7 @@ DEFAULTS: dict[str, Any] = {
     "imports": (),
     "include": (),
     "result_backend": None,
+    "result_serializer": "json",
     "task_acks_late": False,
     "task_always_eager": False,
     "task_default_priority": None,
@@ -27,12 +28,13 @@ DEFAULTS: dict[str, Any] = {
     "task_eager_propagates": False,
     "task_ignore_result": False,
     "task_reject_on_worker_lost": False,
+    "task_serializer": "json",
     "task_soft_time_limit": None,
     "task_time_limit": None,
     "timezone": None,
     "worker_max_tasks_per_child": None,
 }
-OF_HANDLERS = frozenset(  # they decide how tasks are declared
+OF_HANDLERS = frozenset(  # settings that affect how tasks are declared
     {
         "task_acks_late",
         "task_ignore_result",
@@ -42,125 +44,153 @@ OF_HANDLERS = frozenset(  # they decide how tasks are declared
         "worker_max_tasks_per_child",
     }
 )
+DJANGO_ZONE = "time_zone"
 OLD_NAMES = {
-    "broker_url": "broker_url",
-    "celery_acks_late": "task_acks_late",
-    "celery_always_eager": "task_always_eager",
-    "celery_eager_propagates": "task_eager_propagates",
-    "celery_eager_propagates_exceptions": "task_eager_propagates",
-    "celery_ignore_result": "task_ignore_result",
-    "celery_imports": "imports",
-    "celery_include": "include",
-    "celery_result_backend": "result_backend",
-    "celery_routes": "task_routes",
-    "celery_timezone": "timezone",
-    "celerybeat_schedule": "beat_schedule",
-    "celerybeat_scheduler": "beat_scheduler",
-    "celeryd_concurrency": "worker_concurrency",
-    "celeryd_max_tasks_per_child": "worker_max_tasks_per_child",
-    "celeryd_task_soft_time_limit": "task_soft_time_limit",
-    "celeryd_task_time_limit": "task_time_limit",
+    "BROKER_URL": "broker_url",
+    "CELERY_ACKS_LATE": "task_acks_late",
+    "CELERY_ALWAYS_EAGER": "task_always_eager",
+    "CELERY_ANNOTATIONS": "task_annotations",
+    "CELERY_DEFAULT_PRIORITY": "task_default_priority",
+    "CELERY_DEFAULT_QUEUE": "task_default_queue",
+    "CELERY_DEFAULT_RATE_LIMIT": "task_default_rate_limit",
+    "CELERY_EAGER_PROPAGATES": "task_eager_propagates",
+    "CELERY_EAGER_PROPAGATES_EXCEPTIONS": "task_eager_propagates",
+    "CELERY_ENABLE_UTC": "enable_utc",
+    "CELERY_IGNORE_RESULT": "task_ignore_result",
+    "CELERY_IMPORTS": "imports",
+    "CELERY_INCLUDE": "include",
+    "CELERY_QUEUES": "task_queues",
+    "CELERY_REJECT_ON_WORKER_LOST": "task_reject_on_worker_lost",
+    "CELERY_RESULT_BACKEND": "result_backend",
+    "CELERY_RESULT_SERIALIZER": "result_serializer",
+    "CELERY_ROUTES": "task_routes",
+    "CELERY_TASK_RESULT_EXPIRES": "result_expires",
+    "CELERY_TASK_SERIALIZER": "task_serializer",
+    "CELERY_TIMEZONE": "timezone",
+    "CELERYBEAT_SCHEDULE": "beat_schedule",
+    "CELERYBEAT_SCHEDULER": "beat_scheduler",
+    "CELERYD_CONCURRENCY": "worker_concurrency",
+    "CELERYD_MAX_MEMORY_PER_CHILD": "worker_max_memory_per_child",
+    "CELERYD_MAX_TASKS_PER_CHILD": "worker_max_tasks_per_child",
+    "CELERYD_TASK_SOFT_TIME_LIMIT": "task_soft_time_limit",
+    "CELERYD_TASK_TIME_LIMIT": "task_time_limit",
+    "ENABLE_UTC": "enable_utc",
+    "TIME_ZONE": DJANGO_ZONE,
 }
-DIFFERENT = {  # what to do instead
-    "beat_scheduler": "schedules are kept by the cluster: app.sync_schedules() takes those of beat_schedule, `quorate schedule` shows all",
-    "result_backend": "results are kept by the cluster, for `quorate node --result-ttl-s`",
-    "result_expires": "results are kept as long as `quorate node --result-ttl-s` says",
-    "task_annotations": "write the options at the tasks themselves",
-    "task_default_rate_limit": "`quorate limit set handler:NAME N` bounds how many run at once",
-    "task_queues": "every node runs the tasks of the modules that it is given by --handlers",
-    "task_routes": "every node runs the tasks of the modules that it is given by --handlers",
-    "worker_concurrency": "a node measures how many tasks it can run; `quorate node --workers N` bounds its processes",
-    "worker_max_memory_per_child": "`worker_max_tasks_per_child` renews processes here",
+ROUTING = "every node runs the tasks of the modules that its --handlers option names"
+DIFFERENT = {  # the alternative to each ignored setting
+    "beat_scheduler": "the cluster runs schedules; app.sync_schedules() creates them from beat_schedule",
+    "result_backend": "the cluster stores results, for as long as `quorate node --result-ttl-s` specifies",
+    "result_expires": "set the lifetime of results with `quorate node --result-ttl-s`",
+    "task_annotations": "set the options on the tasks themselves",
+    "task_default_rate_limit": "`quorate limit set rate:NAME N` limits a task to N starts per minute across the cluster",
+    "task_queues": ROUTING,
+    "task_routes": ROUTING,
+    "worker_concurrency": "a node adjusts its concurrency automatically; `quorate node --workers N` limits its processes",
+    "worker_max_memory_per_child": "use worker_max_tasks_per_child to replace worker processes regularly",
 }
 
 
 class Settings:
-    """Read and written as attributes or as items. `changed` hears which names have another value, `told` the sentences."""
+    """An application's settings, readable and writable as attributes or as items.
+
+    A value that was set directly wins over the source of `config_from_object`, which wins over the default. `changed` is called with the
+    names that may have a new value, and `told` with each warning.
+    """
 
     def __init__(self, changed: Callable[[set[str]], None], told: Callable[[str], None]) -> None:
         loading = ContextVar("quorate_celery_settings", default=False)
-        self.__dict__.update(_values={}, _sources=[], _changed=changed, _told=told, _loading=loading)
+        vars(self).update(_values={}, _loaded={}, _defaults=deepcopy(DEFAULTS), _source=None, _prefix="")
+        vars(self).update(_changed=changed, _told=told, _loading=loading)
 
-    def add_source(self, source: Source) -> None:
-        self._sources.append(source)
+    def set_namespace(self, namespace: str | None) -> None:
+        """Accept names with this prefix, such as CELERY_BROKER_URL for "CELERY". None keeps the current namespace."""
+        if namespace:
+            vars(self)["_prefix"] = namespace.rstrip("_").upper() + "_"
+
+    def set_source(self, source: Source) -> None:
+        """Replace the previous source, if any. The new one is read when a setting is next used."""
+        vars(self)["_source"] = source
 
     def load(self) -> None:
-        """What sources say; those set by hand since then win. Two threads may both read them, so that none goes on without; a source that
-        asks for a setting itself gets what is known."""
-        if not self._sources or self._loading.get():
+        """Read the source if it is new. Concurrent threads each read it, so that none continues without the settings."""
+        source = self._source
+        if source is None or self._loading.get():  # a source that reads a setting itself gets the values known so far
             return
         token = self._loading.set(True)
         try:
-            for source in tuple(self._sources):
-                self.update({name: value for name, value in source().items() if name not in self._values})
-                with suppress(ValueError):
-                    self._sources.remove(source)
+            before, found = self._loaded, self._selected(source())
+            vars(self)["_loaded"] = found
+            self._announce(before.keys() | found.keys())
+            if self._source is source:
+                vars(self)["_source"] = None
         finally:
             self._loading.reset(token)
 
+    def _selected(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the settings of a source. As in Celery, a prefixed name wins over a current name, and that over an old name."""
+        names = [name for name in given if not name.startswith("_")]
+        old = [name for name in names if name in OLD_NAMES]
+        current = [name for name in names if name not in OLD_NAMES and (name.islower() or not self._prefix)]
+        found = {self._name(name): given[name] for name in (*old, *current)}
+        return found | {short: given[name] for name in names if (short := self._without_prefix(name))}
+
+    def _without_prefix(self, name: str) -> str:
+        has_prefix = self._prefix and name.upper().startswith(self._prefix)
+        return name[len(self._prefix) :].lower() if has_prefix else ""
+
+    def _name(self, name: str) -> str:
+        return OLD_NAMES.get(name) or self._without_prefix(name) or name.lower()
+
     def known(self, name: str) -> Any:
-        """As far as it was read: declares a task without asking for what may not be there yet."""
-        return self._values.get(name, DEFAULTS.get(name))
+        """Return a setting without reading the source, which may not be importable while tasks are being declared."""
+        return self._all().get(name)
+
+    def _all(self) -> dict[str, Any]:
+        found: dict[str, Any] = self._defaults | self._loaded | self._values
+        found["timezone"] = found["timezone"] or found.get(DJANGO_ZONE)
+        return found
 
     def update(self, *given: Mapping[str, Any], **more: Any) -> None:
-        fresh = {todays_name(name): value for one in (*given, more) for name, value in one.items()}
+        """Set settings from mappings and keyword arguments."""
+        fresh = {self._name(name): value for one in (*given, more) for name, value in one.items()}
         self._values.update(fresh)
-        for name in fresh.keys() & DIFFERENT.keys():
-            if fresh[name] and not str(fresh[name]).startswith("quorate://"):
-                self._told(f"the setting {name} is not used: {DIFFERENT[name]}")
-        self._changed(set(fresh))
+        self._announce(set(fresh))
+
+    def _announce(self, names: set[str]) -> None:
+        for name in sorted(names & DIFFERENT.keys()):
+            if (value := self.known(name)) and not str(value).startswith("quorate://"):
+                self._told(f"the setting {name} is ignored: {DIFFERENT[name]}")
+        self._changed(names)
 
     def get(self, name: str, default: Any = None) -> Any:
+        """Return the setting `name`, or `default` if there is none."""
         self.load()
-        name = todays_name(name)
-        return self._values.get(name, DEFAULTS.get(name, default))
+        name = self._name(name)
+        for layer in (self._values, self._loaded, self._defaults):
+            if name in layer:
+                return self.known(name) if name == "timezone" else layer[name]
+        return default
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("__"):
-            raise AttributeError(name)
-        self.load()
-        name = todays_name(name)
-        if name not in self._values and name in DEFAULTS:
-            fallback = DEFAULTS[name]
-            self._values[name] = dict(fallback) if isinstance(fallback, dict) else fallback  # it may be filled in place
-        try:
-            return self._values[name]
-        except KeyError:
-            raise AttributeError(f"the application has no setting {name!r}") from None
+        if name.startswith("__") or (value := self.get(name, self)) is self:
+            raise AttributeError(f"the application has no setting {name!r}")
+        return value
 
     def __setattr__(self, name: str, value: Any) -> None:
         self.update({name: value})
 
     def __getitem__(self, name: str) -> Any:
-        try:
-            return getattr(self, name)
-        except AttributeError as error:
-            raise KeyError(str(error)) from None
+        if (value := self.get(name, self)) is self:
+            raise KeyError(f"the application has no setting {name!r}")
+        return value
 
     def __setitem__(self, name: str, value: Any) -> None:
         self.update({name: value})
 
     def __contains__(self, name: object) -> bool:
-        self.load()
-        return isinstance(name, str) and (todays_name(name) in self._values or todays_name(name) in DEFAULTS)
+        return isinstance(name, str) and self.get(name, self) is not self
 
     def __iter__(self) -> Iterator[str]:
         self.load()
-        return iter({**DEFAULTS, **self._values})
-
-
-def todays_name(name: str) -> str:
-    lower = name.lower()
-    return lower if lower == name else OLD_NAMES.get(lower, lower)
-
-
-def with_namespace(settings: Mapping[str, Any], namespace: str | None) -> dict[str, Any]:
-    """Those that belong to Celery: all, or `CELERY_BROKER_URL` as broker_url."""
-    if not namespace:
-        return {name: value for name, value in settings.items() if not name.startswith("_")}
-    prefix = namespace if namespace.endswith("_") else f"{namespace}_"
-    return {
-        name[len(prefix) :].lower(): value
-        for name, value in settings.items()
-        if name.lower().startswith(prefix.lower()) and name[len(prefix) :]
-    }
+        return iter(self._all())

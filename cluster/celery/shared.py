@@ -1,4 +1,4 @@
-"""`shared_task`, `current_app` and `current_task`: for modules that know no application."""
+"""Defines `shared_task`, `current_app` and `current_task`, for modules that do not import an application."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _app() -> Celery:
 
 
 class Proxy:
-    """Stands for what `find` has at the moment."""
+    """Forwards attribute access to the object that `find` currently returns."""
 
     def __init__(self, find: Callable[[], Any]) -> None:
         self._find = find
@@ -37,7 +37,7 @@ class Proxy:
 
 
 class SharedTask:
-    """A task of whichever application is the current one. What is set here is set there, as tests replace methods of tasks."""
+    """A proxy for a task of the current application. Assignments are forwarded too, because tests patch methods of tasks."""
 
     def __init__(self, function: Callable[..., Any], options: Mapping[str, Any]) -> None:
         vars(self).update(_function=function, _options=options)
@@ -67,14 +67,14 @@ class SharedTask:
 
 
 def shared_task(*function: Callable[..., Any], **options: Any) -> Any:
-    """As `app.task`, for the current application."""
+    """Decorate a function to make it a task of the current application. Takes the same options as `app.task`."""
     if function:
         return SharedTask(function[0], options)
     return partial(SharedTask, options=options)
 
 
 class CurrentApp(Proxy):
-    """Its tasks belong to whichever application is the current one when they are called."""
+    """A proxy for the current application. Tasks that are declared through it behave like `@shared_task`."""
 
     task = staticmethod(shared_task)
 
@@ -83,11 +83,11 @@ current_app, current_task = CurrentApp(_app), Proxy(running_task)
 
 
 def signature(name: str, args: Any = (), kwargs: Any = None, **options: Any) -> Signature:
-    """A call of a task by its name."""
+    """Return a `Signature` for a call of the task `name` in the current application."""
     return _app().signature(name, args, kwargs, **options)
 
 
 def uuid() -> str:
-    """An id for a task that is submitted later: `add.apply_async((2, 3), task_id=id)`. The cluster gives it out."""
+    """Reserve a task ID for `apply_async(..., task_id=id)`. The cluster assigns it; it is a decimal number, not a UUID."""
     app = _app()
     return str(random_ids.uuid4()) if app.conf.task_always_eager else str(app.client.reserve(1)[0])

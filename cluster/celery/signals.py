@@ -1,4 +1,4 @@
-"""Signals: those that set up an application's schedules are heard, all others are refused with what to do instead."""
+"""Celery's signals. Only `on_after_configure` and `on_after_finalize` are supported; connecting to another raises `Refused`."""
 
 from __future__ import annotations
 
@@ -8,24 +8,22 @@ from typing import Any, NoReturn, TypeVar
 from quorate.cluster.values.errors import Refused
 
 Receiver = TypeVar("Receiver", bound=Callable[..., Any])
-ON_START = "put @on_worker_start of quorate on a function without arguments"
-ON_STOP = "put @on_worker_stop of quorate on a function without arguments"
-IN_TASK = (
-    "override before_start, on_success, on_failure, on_retry or after_return in a class of tasks: @app.task(base=..)"
-)
-AT_SUBMIT = "call what you need where the task is submitted"
+ON_START = "decorate a function without arguments with @quorate.on_worker_start"
+ON_STOP = "decorate a function without arguments with @quorate.on_worker_stop"
+IN_TASK = "override before_start, on_success, on_failure, on_retry or after_return in a base class and use @app.task(base=...)"
+AT_SUBMIT = "override apply_async in a base class and use @app.task(base=...)"
 INSTEAD = {
     "after_task_publish": AT_SUBMIT,
     "before_task_publish": AT_SUBMIT,
-    "beat_init": "the cluster fires schedules: app.sync_schedules()",
+    "beat_init": "the cluster runs schedules; create them with app.sync_schedules()",
     "celeryd_after_setup": ON_START,
     "celeryd_init": ON_START,
-    "setup_logging": f"{ON_START}, and set up logging there",
+    "setup_logging": f"{ON_START} and configure logging there",
     "task_failure": IN_TASK,
     "task_postrun": IN_TASK,
     "task_prerun": IN_TASK,
     "task_retry": IN_TASK,
-    "task_revoked": "ask the state of the task: AsyncResult(id).state",
+    "task_revoked": "check AsyncResult(id).state",
     "task_success": IN_TASK,
     "worker_init": ON_START,
     "worker_process_init": ON_START,
@@ -37,13 +35,13 @@ INSTEAD = {
 
 
 class Signal:
-    """Receivers are called in their order, with the sender."""
+    """A signal whose receivers are called with the sender, in the order in which they were connected."""
 
     def __init__(self) -> None:
         self._receivers: list[Callable[..., Any]] = []
 
     def connect(self, receiver: Receiver | None = None, **unused: object) -> Any:
-        """A decorator, with or without brackets."""
+        """Connect `receiver` and return it. Also works as a decorator, with or without parentheses."""
         if receiver is None:
             return self.connect
         self._receivers.append(receiver)
@@ -59,7 +57,7 @@ class RefusedSignal:
         self._name = name
 
     def connect(self, *receiver: object, **options: object) -> NoReturn:
-        raise Refused(f"the signal {self._name} has no counterpart: {INSTEAD[self._name]}")
+        raise Refused(f"the signal {self._name} is not supported; {INSTEAD[self._name]}")
 
 
 def __getattr__(name: str) -> RefusedSignal:

@@ -1,4 +1,4 @@
-"""The states of a task by Celery's names, and which of ours each one is (pure)."""
+"""Celery's task states, and the mapping from Quorate's states to them (pure)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OF_TASKS = {
     TaskState.WAITING: PENDING,
     TaskState.RUNNING: STARTED,
     TaskState.RETRYING: RETRY,
-    TaskState.IN_DOUBT: STARTED,  # it has begun, and nobody knows more
+    TaskState.IN_DOUBT: STARTED,  # it started, and its outcome is unknown
     TaskState.DONE: SUCCESS,
     TaskState.DEAD: FAILURE,
     TaskState.CANCELLED: REVOKED,

@@ -1,23 +1,28 @@
-"""How an application submits a task by its name: the call that it makes, and the task that the cluster takes."""
+"""Submits a task by name: turns a Celery call into the task that the cluster stores."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, NoReturn, Protocol
 
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.exceptions import Retry
+from quorate.cluster.celery.request import Request, parent_request
 from quorate.cluster.celery.results import AsyncResult
+from quorate.cluster.celery.serialization import StoredCall, dump_call, load_call
 from quorate.cluster.celery.settings import Settings
 from quorate.cluster.celery.submit_options import submit_options
 from quorate.cluster.client.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
+from quorate.executor import PayloadError, decode_arguments
 
 
 class Application(Protocol):
-    """As far as its tasks know it."""
+    """The parts of an application that its tasks use."""
 
     connection: Connection
 
@@ -25,23 +30,44 @@ class Application(Protocol):
     def conf(self) -> Settings: ...
 
 
+def uses_json(app: Application, serializer: object) -> bool:
+    """Return whether Celery would send a call as JSON, given the `serializer` option of the call or task."""
+    return bool((serializer or app.conf.task_serializer) == "json")
+
+
 def new_task(
     app: Application, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]
 ) -> NewTask:
-    """Raises `Refused` for arguments that cannot be carried, and for options without a counterpart."""
-    chosen = {"priority": app.conf.task_default_priority, **options}
-    found = submit_options(name, chosen, datetime.now(UTC))
+    """Return the task to submit. Raises `Refused` for arguments that cannot be serialized and for unsupported options."""
+    parent = parent_request()
+    inherited = {} if parent is None else {"root_id": parent.root_id, "parent_id": parent.id}
+    given = {option: value for option, value in options.items() if value is not None or option == "priority"}
+    found = submit_options(name, {"priority": app.conf.task_default_priority, **inherited, **given}, datetime.now(UTC))
     for sentence in found.different:
         tell(sentence)
-    return call_task(name, tuple(args), dict(kwargs), **found.options)
+    call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0)
+    task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **found.options)
+    try:
+        return replace(task, metadata=found.metadata.encode())
+    except PayloadError as error:
+        raise Refused(f"the headers of task {name} cannot be serialized: {error}") from None
 
 
 def submit(app: Application, task: NewTask) -> AsyncResult:
     return AsyncResult(app.connection.client.submit_call(task).key, connection=app.connection)
 
 
+def submit_retry(app: Application, request: Request, retry: Retry, priority: object) -> None:
+    """Submit `retry` as a separate task, which continues the retry count of `request`."""
+    call = load_call(*decode_arguments(retry.next_arguments or b""))
+    options = {name: request.get(name) for name in ("headers", "expires", "ignore_result")}
+    options |= {"countdown": retry.when, "retries": request.retries + 1}
+    options |= {} if priority is None else {"priority": priority}
+    submit(app, new_task(app, request.task, call.args, call.kwargs, options))
+
+
 class NamedTask:
-    """One that this program does not have: it can only be submitted."""
+    """A task that this program knows only by name. It can be submitted but not run."""
 
     def __init__(self, app: Application, name: str) -> None:
         self.app, self.name = app, name
@@ -59,6 +85,6 @@ class NamedTask:
         return submit(self.app, self.new_task(args or (), kwargs or {}, options))
 
     def apply(self, *args: Any, **options: Any) -> NoReturn:
-        raise Refused(f"task {self.name!r} cannot run here: its module was not imported")
+        raise Refused(f"task {self.name!r} cannot run in this process; import the module that defines it")
 
     __call__ = apply

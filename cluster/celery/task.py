@@ -1,7 +1,4 @@
-"""`Task`: what `@app.task` makes of a function, with the attributes and methods that applications of Celery use.
-
-Options are attributes, so a class of tasks may set them for all that are made with `base=`.
-"""
+"""Defines `Task`, the object that `@app.task` returns."""
 
 from __future__ import annotations
 
@@ -15,14 +12,17 @@ from functools import partial
 from typing import Any
 
 from quorate.cluster.celery import results, states, task_run
-from quorate.cluster.celery.canvas import Signature
+from quorate.cluster.celery.canvas import Signature, batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.differences import tell
 from quorate.cluster.celery.django_site import on_commit
 from quorate.cluster.celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
-from quorate.cluster.celery.request import Request, request_of, running
-from quorate.cluster.celery.retry_wait import Asked, is_over, wait_s
-from quorate.cluster.celery.submits import Application, new_task, submit
+from quorate.cluster.celery.request import AskedRetry, Request, parent_request, request_of, running
+from quorate.cluster.celery.retry_rules import Asked, is_over, retry_arguments, wait_s
+from quorate.cluster.celery.serialization import StoredCall, dump_call, load_call
+from quorate.cluster.celery.submit_options import unused_options
+from quorate.cluster.celery.submits import Application, new_task, submit, uses_json
+from quorate.cluster.client.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 from quorate.executor import TimeLimitExceeded, decode_arguments
@@ -31,11 +31,9 @@ from quorate.executor.handlers.registry import registered
 from quorate.executor.worker_process.call_here import call_here
 from quorate.executor.worker_process.calls import HandlerCall
 
-RETRIES = "celery:retries"  # among the arguments of a task that goes on for another one
-
 
 class Task:
-    """The defaults are Celery's."""
+    """A Celery task. Options are class attributes with Celery's defaults, so a base class can set them for many tasks."""
 
     MaxRetriesExceededError = MaxRetriesExceededError
 
@@ -56,20 +54,21 @@ class Task:
     retry_backoff_max: float = 600
     retry_jitter: bool = True
     retry_kwargs: Mapping[str, Any] = {}
+    serializer: str | None = None
     soft_time_limit: float | None = None
     time_limit: float | None = None
     typing: bool = True
-    can_retry: bool = True  # it may ask for another run
-    may_repeat: bool = True  # by its guarantee
+    can_retry: bool = True  # its code may ask for a retry
+    may_repeat: bool = True  # its guarantee allows a second attempt
 
     def run(self, *args: Any, **kwargs: Any) -> Any:
-        """What it does: the function that was decorated, or a method of your class."""
-        raise NotImplementedError(f"task {self.name}: write a method `run`")
+        """Do the task's work. This is the decorated function, or a method of your subclass."""
+        raise NotImplementedError(f"task {self.name} must define a `run` method")
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """Like the function itself."""
+        """Call the task as a plain function in this process, and return its value."""
         request = self.request
-        if request.id is not None and not request.has_begun:  # from the `__call__` of a class of tasks
+        if request.id is not None and not request.has_begun:  # reached from the `__call__` of a subclass
             request.has_begun = True
             return self.run(*args, **kwargs)
         with running(Request(task=self.name, owner=self, args=args, kwargs=kwargs)):
@@ -77,7 +76,7 @@ class Task:
 
     @property
     def callee(self) -> Callable[..., Any]:
-        """What a worker calls."""
+        """The callable that a worker runs: the task itself if its class overrides `__call__`, otherwise `run`."""
         if type(self).__call__ is not Task.__call__:
             return self
         self.request.has_begun = True
@@ -85,48 +84,87 @@ class Task:
 
     @property
     def request(self) -> Request:
+        """Information about the current run, such as `id`, `retries`, `args` and `headers`."""
         return request_of(self.name)
 
     @property
     def connection(self) -> Connection:
+        """The application's connection to the cluster."""
         return self.app.connection
 
     @property
     def is_eager(self) -> bool:
+        """Whether `task_always_eager` is set, so that calls run in this process."""
         return bool(self.app.conf.task_always_eager)
 
+    def ignores_result(self, override: bool | None = None) -> bool:
+        """Return whether the result is discarded. The `override` of a call wins over the task's option and the setting."""
+        choices = (override, self.ignore_result, self.app.conf.task_ignore_result)
+        return bool(next((one for one in choices if one is not None), False))
+
     def delay(self, *args: Any, **kwargs: Any) -> results.AsyncResult:
+        """Submit the task with these arguments. Short for `apply_async(args, kwargs)`."""
         return self.apply_async(args, kwargs)
 
+    @batchable
     def apply_async(
-        self, args: Sequence[Any] | None = None, kwargs: Mapping[str, Any] | None = None, **options: Any
+        self,
+        args: Sequence[Any] | None = None,
+        kwargs: Mapping[str, Any] | None = None,
+        task_id: str | None = None,
+        producer: object = None,
+        link: object = None,
+        link_error: object = None,
+        shadow: str | None = None,
+        **options: Any,
     ) -> results.AsyncResult:
-        """Raises `TypeError` for arguments that do not fit, `Refused` for those that cannot be carried and for options without a
-        counterpart."""
+        """Submit the task and return its `AsyncResult`.
+
+        Args:
+            args: Positional arguments of the task.
+            kwargs: Keyword arguments of the task.
+            task_id: An ID from `quorate.celery.uuid()`. By default the cluster assigns one.
+            producer: Ignored.
+            link: Not supported.
+            link_error: Not supported.
+            shadow: Ignored.
+            **options: `countdown`, `eta`, `expires`, `priority`, `headers` and `ignore_result`, as in Celery.
+
+        Raises:
+            TypeError: The arguments do not match the task's parameters.
+            Refused: An argument cannot be serialized, or an option is not supported.
+        """
+        options |= {"link": link, "link_error": link_error, "task_id": None if self.is_eager else task_id}
+        task = self.new_task(args or (), kwargs or {}, options)
         if not self.is_eager:
-            return submit(self.app, self.new_task(args or (), kwargs or {}, options))
-        task_id = options.pop("task_id", None)
-        carried = decode_arguments(self.new_task(args or (), kwargs or {}, options).arguments)
-        return self.apply(*carried, task_id=task_id)
+            return submit(self.app, task)
+        call = load_call(*decode_arguments(task.arguments))
+        return self.apply(call.args, call.kwargs, task_id=task_id, retries=call.retries, headers=options.get("headers"))
 
     def delay_on_commit(self, *args: Any, **kwargs: Any) -> None:
-        """When the transaction of a Django site is committed."""
+        """Call `delay` when the current Django transaction commits, or immediately if none is open."""
         on_commit(partial(self.delay, *args, **kwargs))
 
     def apply_async_on_commit(self, *args: Any, **options: Any) -> None:
+        """Call `apply_async` when the current Django transaction commits, or immediately if none is open."""
         on_commit(partial(self.apply_async, *args, **options))
 
     def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
+        """Return the Quorate task for this call without submitting it. Raises the same errors as `apply_async`."""
+        self._check_arguments(args, kwargs)
+        own = {"priority": self.priority, "expires": self.expires, "serializer": self.serializer}
+        chosen = {name: value for name, value in own.items() if value is not None} | dict(options)
+        return new_task(self.app, self.name, args, kwargs, chosen)
+
+    def _check_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         if self.typing:
             try:
-                inspect.signature(self.run, follow_wrapped=False).bind(*args, **kwargs)
+                self._signature().bind(*args, **kwargs)
             except TypeError as error:
                 raise TypeError(f"{self.name}: {error}") from None
-        return new_task(self.app, self.name, args, kwargs, self._with_own(options))
 
-    def _with_own(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        own = {"priority": self.priority, "expires": self.expires}
-        return {name: value for name, value in own.items() if value is not None} | dict(options)
+    def _signature(self) -> inspect.Signature:
+        return inspect.signature(self.run, follow_wrapped=False)
 
     def apply(
         self,
@@ -136,17 +174,21 @@ class Task:
         task_id: str | None = None,
         throw: bool | None = None,
         retries: int = 0,
+        headers: Mapping[str, Any] | None = None,
         **unused: object,
     ) -> results.EagerResult:
-        """Runs it here, with its retries, which do not wait. `throw`: what it raises is raised, by default as `task_eager_propagates`
-        says."""
+        """Run the task in this process and return an `EagerResult`. Retries run immediately.
+
+        If `throw` is true, the task's exception is raised instead of stored. It defaults to the setting `task_eager_propagates`.
+        """
         does_throw = self.app.conf.task_eager_propagates if throw is None else throw
-        id = task_id or str(uuid.uuid4())
+        id, parent = task_id or str(uuid.uuid4()), parent_request()
+        family: dict[str, Any] = {"root_id": parent.root_id if parent else id, "parent_id": parent and parent.id}
         call = HandlerCall(registered()[self.name], self.name)
         run = task_run.run_awaited if call.is_async else task_run.run
         while True:
-            request = Request(task=self.name, owner=self, id=id, retries=retries, is_eager=True)
-            request.args, request.kwargs = tuple(args or ()), kwargs or {}
+            request = Request(task=self.name, owner=self, id=id, retries=retries, is_eager=True, **family)
+            request.args, request.kwargs, request.headers = args or (), dict(kwargs or {}), headers or {}
             try:
                 value = call_here(call, partial(run, self, request), call.timeout_s, (), {})
             except (Ignore, Reject) as end:
@@ -155,9 +197,10 @@ class Task:
                 if does_throw:
                     raise
                 if not isinstance(error, Retry):
-                    told = task_run.ExceptionInfo.of(error)
-                    return results.EagerResult(id, error, states.FAILURE, told.traceback)
-                retries += 1
+                    return results.EagerResult(id, error, states.FAILURE, task_run.ExceptionInfo.of(error).traceback)
+                retries = request.retries + 1
+                if error.call is not None:
+                    args, kwargs = error.call.args, error.call.kwargs
             else:
                 return results.EagerResult(id, value, states.SUCCESS)
 
@@ -172,35 +215,53 @@ class Task:
         max_retries: int | None = None,
         **unused: object,
     ) -> BaseException:
-        """Raises `Retry`, by which the task runs again; after `max_retries` of them `exc`, or `MaxRetriesExceededError`."""
+        """Run the task again later, under the same ID.
+
+        Args:
+            args: Positional arguments for the retry. Defaults to `self.request.args`, including changes made in place.
+            kwargs: Keyword arguments for the retry. Defaults to `self.request.kwargs`.
+            exc: The exception to raise if no retries are left.
+            throw: If false, return the `Retry` exception instead of raising it. If the run then continues and `args` or `kwargs` were
+                given, the retry becomes a separate task.
+            eta: The time of the retry.
+            countdown: Seconds until the retry. Defaults to `default_retry_delay`.
+            max_retries: Overrides the task's `max_retries`.
+            **unused: Other options of Celery, which are ignored.
+
+        Raises:
+            Retry: The retry has been arranged.
+            MaxRetriesExceededError: No retries are left and `exc` was not given.
+            Refused: The task is at-most-once, or an argument cannot be serialized.
+        """
         request, current = self.request, sys.exc_info()[1]
         if request.called_directly:
             raise (exc or Retry("Task can be retried")) from (None if current is exc else current)
         if not self.may_repeat and not request.is_eager:
             raise Refused(
-                f"{self.name}: a run of it begins only once, so it cannot be retried: declare it with bind=True or acks_late=True"
+                f"task {self.name} is at-most-once and cannot be retried; declare it with bind=True or acks_late=True"
             )
         if is_over(request.retries, self.max_retries if max_retries is None else max_retries):
             raise (exc or self._too_many(request)) from (None if current is exc else current)
+        self._warn_of_retry_options(unused)
         again = Retry(exc=exc, when=wait_s(Asked(countdown, eta), self.default_retry_delay, datetime.now(UTC)))
-        given = request.args if args is None else tuple(args), request.kwargs if kwargs is None else kwargs
-        if not request.is_eager:
-            if given != (request.args, request.kwargs):
-                return self._go_on(request, given, again, throw)
-            request.again = again
+        again.call = StoredCall(*retry_arguments(self._signature(), (request.args, request.kwargs), args, kwargs))
+        if request.context is not None:
+            is_new = args is not None or kwargs is not None
+            self._check_arguments(again.call.args, again.call.kwargs)
+            counted = again.call._replace(retries=request.retries + 1 - request.context.attempt)
+            stored = dump_call(counted, is_json=is_new and uses_json(self.app, self.serializer))
+            again.next_arguments = call_task(self.name, *stored).arguments
+            request.asked_retries.append(AskedRetry(again, is_additional=is_new and not throw))
         if throw:
             raise again
         return again
 
-    def _go_on(self, request: Request, given: tuple[Any, Any], again: Retry, throw: bool) -> Retry:
-        """With other arguments it is another task, which knows how many runs there were."""
-        args, kwargs = given
-        counted = {**kwargs, RETRIES: request.retries + 1}
-        options = self._with_own({"countdown": again.when})
-        follower = submit(self.app, new_task(self.app, self.name, args, counted, options))
-        if throw:
-            raise Ignore(f"goes on as task {follower.id}")
-        return again
+    def _warn_of_retry_options(self, options: Mapping[str, object]) -> None:
+        for sentence in unused_options(self.name, options):
+            tell(sentence)
+        for option in ("expires", "headers", "ignore_result", "priority"):
+            if options.get(option) is not None:
+                tell(f"{option}= is ignored in retry(); a retry keeps the value of the original call")
 
     def _too_many(self, request: Request) -> Exception:
         return self.MaxRetriesExceededError(
@@ -210,17 +271,24 @@ class Task:
     def update_state(
         self, task_id: str | None = None, state: str = "PROGRESS", meta: Any = None, **unused: Any
     ) -> None:
-        """Told by `AsyncResult(id).state` and `.info` while the task runs, and by `quorate status`."""
+        """Report a custom `state` and `meta`, which appear in `AsyncResult.state` and `.info`.
+
+        While the task runs, both together are limited to 200 characters of JSON. If it then raises `Ignore`, they are stored in full.
+
+        Raises:
+            Refused: `task_id` is the ID of another task.
+        """
         request = self.request
+        if request.context is not None and task_id not in (None, request.id):
+            raise Refused(f"task {self.name} can only update its own state, not the state of task {task_id}")
         request.told = state, meta
         if request.context is None:
             return
-        if task_id not in (None, request.id):
-            raise Refused(f"{self.name}: only the run itself can tell its state, and {task_id} is another task")
         note = json.dumps([state, meta], default=str, separators=(",", ":"))
         if len(note) > NOTE_CHARS_MAX:
             tell(
-                f"update_state: more than {NOTE_CHARS_MAX} characters of meta are not told: keep them in a store of your own"
+                f"update_state: meta is not reported while the task runs if it exceeds {NOTE_CHARS_MAX} characters; "
+                "keep larger data in your own store"
             )
             note = json.dumps([state, None])
         numbers = meta if isinstance(meta, Mapping) else {}
@@ -228,26 +296,37 @@ class Task:
         request.context.progress(_number(done) or 0, _number(total), note)
 
     def s(self, *args: Any, **kwargs: Any) -> Signature:
+        """Return a `Signature` for a call with these arguments."""
         return Signature(self, args, kwargs)
 
     def si(self, *args: Any, **kwargs: Any) -> Signature:
+        """Return an immutable `Signature`, which ignores arguments that are added later."""
         return Signature(self, args, kwargs, immutable=True)
 
     def signature(self, args: Sequence[Any] = (), kwargs: Any = None, **options: Any) -> Signature:
+        """Return a `Signature` for a call with these arguments and `apply_async` options."""
         return Signature(self, args, kwargs, options.pop("options", options), immutable=options.pop("immutable", False))
 
     subtask = signature
 
     def AsyncResult(self, task_id: str, **unused: object) -> results.AsyncResult:
+        """Return the `AsyncResult` of the task with this ID."""
         return results.AsyncResult(task_id, connection=self.connection)
 
     def before_start(self, task_id: str, args: Any, kwargs: Any) -> None:
-        """For your class of tasks, as the next ones: before each run."""
+        """Override it to run code before each attempt."""
 
-    def on_success(self, retval: Any, task_id: str, args: Any, kwargs: Any) -> None: ...
-    def on_retry(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
-    def on_failure(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
-    def after_return(self, status: str, retval: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
+    def on_success(self, retval: Any, task_id: str, args: Any, kwargs: Any) -> None:
+        """Override it to run code after the task returned `retval`."""
+
+    def on_retry(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None:
+        """Override it to run code when the task is going to be retried because of `exc`."""
+
+    def on_failure(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None:
+        """Override it to run code after the task failed permanently with `exc`."""
+
+    def after_return(self, status: str, retval: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None:
+        """Override it to run code after `on_success` or `on_failure`."""
 
     def __repr__(self) -> str:
         return f"<@task: {self.name}>"

@@ -1,12 +1,11 @@
-"""The options of a task -> those of a handler, and what is different about them (pure).
+"""Translates the options of a Celery task into handler options and warnings (pure).
 
-**acks_late.** Celery takes a task off its queue before it runs, unless `acks_late` is set: a run that has begun is never begun again, and
-is lost with its worker. Here that is the guarantee at-most-once, and what was lost is listed by `quorate dead list`. With `acks_late` a
-task is at-least-once: it runs again when its node dies. A task that can ask for another run (`bind`, `autoretry_for`) is at-least-once too,
-as at-most-once means one start.
+Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if its worker dies. That
+corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With `acks_late` a task is at-least-once. So is
+a task that can ask for a retry (`bind`, `autoretry_for`), because at-most-once allows only one attempt.
 
-**Retries** are asked for by the run that failed (`retry_wait.py`), with the waits that Celery has. The handler's own policy holds for what
-no code of the task sees: its time limit, and the death of its worker.
+The failing run itself asks for a retry, with Celery's delays (`retry_rules.py`). The handler's retry policy covers only the failures that
+the task's code cannot handle: a time limit and the death of its worker.
 """
 
 from __future__ import annotations
@@ -21,11 +20,11 @@ from quorate.executor.retries import ATTEMPTS_MAX
 CLEANUP_S = 5.0  # between the exception of a time limit and the end of the process
 CAP_S = 600.0
 HIGH_FROM, LOW_TO = 7, 2  # of priorities from 0 to 9, as RabbitMQ orders them
-QUEUE = "queue= is not used: a task runs on any node that has its module, as `quorate node --handlers` says"
+QUEUE = "queue= is ignored: a task runs on any node whose --handlers option names its module"
 
 
 class TaskOptions(Protocol):
-    """As a task has them, by their names in Celery."""
+    """The options of a task, under Celery's names."""
 
     name: str
     acks_late: bool | None
@@ -43,25 +42,26 @@ class TaskOptions(Protocol):
 
 
 class HandlerOptions(NamedTuple):
-    """`keywords`: of `@handler`. `different`: sentences for people."""
+    """The keyword arguments for `@handler`, and warnings about differences from Celery."""
 
     keywords: dict[str, Any]
     different: list[str]
 
 
 def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> HandlerOptions:
-    """`setting`: of the application, by name."""
+    """Translate the options of `task`. `setting` returns an application setting by name."""
     soft_s = task.soft_time_limit or setting("task_soft_time_limit")
     hard_s = task.time_limit or setting("task_time_limit")
     different: list[str] = []
     if soft_s and hard_s and hard_s - soft_s > CLEANUP_S:
         different.append(
-            f"task {task.name}: its process ends {CLEANUP_S:g} s after soft_time_limit, whatever time_limit says: clean up within that"
+            f"task {task.name}: the worker is killed {CLEANUP_S:g} s after soft_time_limit, regardless of time_limit; "
+            "finish any cleanup within that time"
         )
     if task.rate_limit:
         different.append(
-            f"task {task.name}: rate_limit={task.rate_limit!r} is not kept; `quorate limit set handler:{task.name} N` bounds how many "
-            "run at once"
+            f"task {task.name}: rate_limit={task.rate_limit!r} is ignored; `quorate limit set rate:{task.name} N` limits the task "
+            "to N starts per minute across the cluster"
         )
     if task.queue:
         different.append(QUEUE)
@@ -73,6 +73,7 @@ def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> Handler
             "guarantee": "at-least-once" if acks_late or task.can_retry else "at-most-once",
             "timeout_s": float(soft_s or hard_s) if soft_s or hard_s else None,
             "retry": _policy(task, has_soft_limit=bool(soft_s), is_kept=_is_kept(task, setting)),
+            "finishes_when_cancelled": True,
             "recycle_after": int(recycle_after) if recycle_after else None,
         },
         different,
@@ -97,7 +98,7 @@ def _policy(task: TaskOptions, *, has_soft_limit: bool, is_kept: bool) -> Retry:
 
 
 def priority_name(priority: object) -> str:
-    """Of a number from 0 to 9, or one of our names."""
+    """Return Quorate's priority for a Celery priority from 0 to 9. Quorate's own names are passed through."""
     if priority is None:
         return "normal"
     if isinstance(priority, str) and not priority.isdecimal():
@@ -107,7 +108,7 @@ def priority_name(priority: object) -> str:
 
 
 def mentions_retry(function: Callable[..., Any]) -> bool:
-    """Its code asks some task for another run: `add.retry()` works without `bind`."""
+    """Return whether the function's code mentions `retry`, since `add.retry()` works without `bind`."""
     while hasattr(function, "__wrapped__"):
         function = function.__wrapped__
     return _has_name(getattr(function, "__code__", None), "retry")

@@ -1,24 +1,26 @@
-"""One run of a task: what its function sees of itself, and what its end means (shell).
-
-A run that wants another one raises `Retry`, which the cluster takes as any `RetryLater`: the task waits in Kafka, under the same id.
-"""
+"""Calls a task's function and its hooks, and applies `autoretry_for` (shell). Workers and `Task.apply` share this code."""
 
 from __future__ import annotations
 
+import logging
 import traceback
 from collections.abc import Callable, Mapping
 from random import randint
 from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.celery import states
-from quorate.cluster.celery.exceptions import Ignore, Reject, Retry, TaskError
+from quorate.cluster.celery.exceptions import Ignore, Reject, Retry
 from quorate.cluster.celery.request import Request, running
-from quorate.cluster.celery.retry_wait import Backoff, backoff_s
+from quorate.cluster.celery.retry_rules import Backoff, backoff_s
+from quorate.cluster.celery.submits import Application, submit_retry
 from quorate.executor import RetryLater, TimeLimitExceeded
+from quorate.executor.worker_process.lazy_results import running_to_end
+
+_log = logging.getLogger("celery.app.trace")
 
 
 class ExceptionInfo(NamedTuple):
-    """What hooks are told of an exception; as text its traceback."""
+    """The `einfo` argument of a task's hooks. Converting it to a string gives the traceback."""
 
     type: type[BaseException]
     exception: BaseException
@@ -33,8 +35,10 @@ class ExceptionInfo(NamedTuple):
 
 
 class Hooks(Backoff, Protocol):
-    """What a run needs of its task."""
+    """The parts of a task that a run uses."""
 
+    app: Application
+    priority: int | str | None
     autoretry_for: tuple[type[BaseException], ...]
     dont_autoretry_for: tuple[type[BaseException], ...]
     retry_kwargs: Mapping[str, Any]
@@ -50,37 +54,27 @@ class Hooks(Backoff, Protocol):
 
 
 def run(task: Hooks, request: Request) -> Any:
-    """What the task returns. Raises what it raises, or `Retry`."""
+    """Run the task and return its value. Raises the task's exception, or `Retry`."""
     with running(request):
         end = _End(task, request)
         try:
             task.before_start(*end.of)
-            value = task.callee(*request.args, **request.kwargs)
+            value = running_to_end(task.callee, is_async=False)(*request.args, **request.kwargs)
         except (Exception, TimeLimitExceeded) as error:
             return end.failed(error)
         return end.succeeded(value)
 
 
 async def run_awaited(task: Hooks, request: Request) -> Any:
-    """The same of a coroutine function."""
+    """Like `run`, for a coroutine function."""
     with running(request):
         end = _End(task, request)
         try:
             task.before_start(*end.of)
-            value = await task.callee(*request.args, **request.kwargs)
+            value = await running_to_end(task.callee, is_async=True)(*request.args, **request.kwargs)
         except (Exception, TimeLimitExceeded) as error:
             return end.failed(error)
         return end.succeeded(value)
-
-
-def value_of(end: Ignore | Reject, request: Request) -> Any:
-    """Of a run that ended so: with `Ignore` it is as the run has told by `update_state`."""
-    if isinstance(end, Reject):
-        raise Retry(f"rejected: {end.reason}") if end.requeue else end
-    state, meta = request.told
-    if state in states.PROPAGATE_STATES:
-        raise TaskError(str(meta))
-    return meta if state == states.SUCCESS else None
 
 
 class _End:
@@ -89,33 +83,56 @@ class _End:
         self.of = (str(request.id), request.args, request.kwargs)
 
     def succeeded(self, value: Any) -> Any:
-        if self._request.again is not None:  # `self.retry(throw=False)` was asked for it
-            return self.failed(self._request.again)
-        self._task.on_success(value, *self.of)
-        self._task.after_return(states.SUCCESS, value, *self.of, None)
+        if (again := self._settle_retries(value)) is not None:
+            self._retry(again)
+        self._after_outcome(self._task.on_success, value, *self.of)
+        self._after_outcome(self._task.after_return, states.SUCCESS, value, *self.of, None)
         return value
 
     def failed(self, error: BaseException) -> None:
-        """Called while `error` is handled."""
-        if isinstance(error, Ignore | Reject):
-            raise error
-        final = self._after_retry(error)
-        told = ExceptionInfo.of(final)
+        """Raise the exception that ends the run. Must be called while `error` is being handled."""
+        final = self._after_autoretry(error)
+        final = self._settle_retries(final) or final
         if isinstance(final, RetryLater):
-            self._task.on_retry(getattr(final, "exc", None) or final, *self.of, told)
-        else:
-            self._task.on_failure(final, *self.of, told)
-            self._task.after_return(states.FAILURE, final, *self.of, told)
+            self._retry(final)
+        if not isinstance(final, Ignore | Reject):
+            info = ExceptionInfo.of(final)
+            self._task.on_failure(final, *self.of, info)
+            self._after_outcome(self._task.after_return, states.FAILURE, final, *self.of, info)
         raise final
 
-    def _after_retry(self, error: BaseException) -> BaseException:
-        """`Retry` for an error that the task wants to be tried again, as long as it may."""
+    def _retry(self, again: RetryLater) -> None:
+        self._task.on_retry(getattr(again, "exc", None) or again, *self.of, ExceptionInfo.of(again))
+        raise again
+
+    def _after_outcome(self, hook: Callable[..., None], *arguments: Any) -> None:
+        """Call a hook whose failure does not change the outcome of the task, as in a Celery worker."""
+        try:
+            hook(*arguments)
+        except Exception:
+            if self._request.is_eager:
+                raise
+            _log.exception("A hook of task %s[%s] raised an exception", self._request.task, self._request.id)
+
+    def _settle_retries(self, outcome: object) -> Retry | None:
+        """Return the retry that continues this task, and submit any others as separate tasks.
+
+        Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the exception.
+        """
+        asked = self._request.asked_retries
+        own = next((one.retry for one in reversed(asked) if not one.is_additional), None)
+        own = outcome if isinstance(outcome, Retry) else own
+        for other, is_additional in asked:
+            is_repeated = own is not None and other.next_arguments == own.next_arguments and not is_additional
+            if other is not own and not is_repeated:
+                submit_retry(self._task.app, self._request, other, self._task.priority)
+        return own
+
+    def _after_autoretry(self, error: BaseException) -> BaseException:
+        """Return `Retry` if `autoretry_for` covers `error` and retries are left; otherwise the exception to raise."""
         task = self._task
-        if (
-            isinstance(error, (RetryLater, TimeLimitExceeded, *task.dont_autoretry_for))
-            or not task.autoretry_for
-            or not isinstance(error, tuple(task.autoretry_for))
-        ):
+        excluded = (RetryLater, Ignore, Reject, TimeLimitExceeded, *task.dont_autoretry_for)
+        if isinstance(error, excluded) or not isinstance(error, tuple(task.autoretry_for or ())):
             return error
         options = dict(task.retry_kwargs)
         countdown = backoff_s(task, self._request.retries, lambda most: randint(0, most))

@@ -25,7 +25,7 @@ def fitting(tasks: Sequence[NewTask], places: Sequence[int]) -> list[int]:
     room_bytes = wire.MESSAGE_BYTES_MAX * 3 // 4
     chosen: list[int] = []
     for place in places[: wire.TASKS_MAX]:
-        room_bytes -= len(tasks[place].arguments)
+        room_bytes -= len(tasks[place].arguments) + len(tasks[place].metadata)
         if chosen and room_bytes < 0:
             break
         chosen.append(place)

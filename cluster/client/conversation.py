@@ -26,6 +26,7 @@ from quorate.cluster.values.errors import (
     WasCancelled,
 )
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
+from quorate.executor.errors import ValueLost
 from quorate.executor.payload import lost_value
 
 ATTEMPT_S = 5.0  # one node's chance to answer; longer than an election, so a healthy node is not left in vain
@@ -194,7 +195,9 @@ class Conversation:
                 raise TaskDead(f"task {key} expired before it could start")
             if status.result is not None:
                 if (why := lost_value(status.result)) is not None:
-                    raise ResultGone(f"task {key} succeeded, but its result is not available: {why}")
+                    raise ResultGone(f"task {key} succeeded, but its result is not available: {why}") from ValueLost(
+                        why
+                    )
                 return status.result
             gone += status.is_result_gone
             if gone == len(self.addresses):  # a node that was started later knows less than another

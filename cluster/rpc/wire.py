@@ -44,6 +44,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.module = task.module
         if task.unsure:
             one.unsure.extend(task.unsure)
+        if task.metadata:
+            one.metadata = task.metadata
         if task.trace:
             one.trace = task.trace
         options = _options(task)
@@ -58,7 +60,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     """What is absent has its default."""
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
-    if options == _ABSENT and not unsure:
+    if options == _ABSENT and not (unsure or message.metadata):
         return NewTask(
             handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
         )
@@ -70,6 +72,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         key=message.key,
         unsure=tuple(unsure),
         trace=message.trace,
+        metadata=message.metadata,
         **given,
     )
 

@@ -183,6 +183,5 @@ class MemoryCluster:
 
 def _told(task: NewTask, key: int) -> SubmittedTask:
     args, kwargs = decode_arguments(task.arguments)
-    kwargs.pop("celery:header", None)  # added by quorate.celery, not by the caller
     given = {one.name: getattr(task, one.name) for one in TASK_OPTIONS if getattr(task, one.name) != one.default}
     return SubmittedTask(task.handler, tuple(args), kwargs, given, key)

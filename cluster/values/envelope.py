@@ -39,6 +39,8 @@ TENANT = (
     "tenant"  # option: whose task it is, as a digest; only where a limit for each tenant held when it was submitted
 )
 TRACE = "trace"  # option: the `traceparent` of the span that submitted it
+METADATA = "metadata"  # option: `NewTask.metadata`
+METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
 ZONES = "zones"  # option in the stored record only: the time zones of the arguments, which older nodes must not see among them
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # a label of its own is kept for each: kinds are names, not data
@@ -73,6 +75,10 @@ class Envelope:
         """Empty: there is none."""
         return trace_of(self.options)
 
+    @property
+    def metadata(self) -> bytes:
+        return metadata_of(self.options)
+
 
 def tenant_of(options: Mapping[str, Any]) -> str:
     """Empty: nobody's."""
@@ -83,6 +89,11 @@ def tenant_of(options: Mapping[str, Any]) -> str:
 def expiry_of(options: Mapping[str, Any]) -> int:
     found = options.get(EXPIRES, 0)
     return found if type(found) is int else 0
+
+
+def metadata_of(options: Mapping[str, Any]) -> bytes:
+    found = options.get(METADATA, b"")
+    return found if type(found) is bytes else b""
 
 
 def trace_of(options: Mapping[str, Any]) -> str:

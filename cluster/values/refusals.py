@@ -9,6 +9,8 @@ from hashlib import blake2b
 from quorate.cluster.values.envelope import (
     EXPIRES,
     KEY_MAX,
+    METADATA,
+    METADATA_BYTES_MAX,
     TENANT,
     TRACE,
     Envelope,
@@ -16,7 +18,7 @@ from quorate.cluster.values.envelope import (
     encode_task,
     sound_trace,
 )
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.topics import PRIORITIES
@@ -86,7 +88,7 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
 
 
 def encode_new_task(
-    task: NewTask, options: Mapping[str, str | int], now_ms: int, expires_ms: int, *, is_limited: bool = False
+    task: NewTask, options: Mapping[str, str | int | bytes], now_ms: int, expires_ms: int, *, is_limited: bool = False
 ) -> bytes:
     """Its record. `is_limited`: only so many of its handler run at once for each tenant. Raises `RecordError`."""
     if is_limited and task.tenant:
@@ -95,6 +97,13 @@ def encode_new_task(
         options = {**options, EXPIRES: expires_ms}
     if task.trace and (trace := sound_trace(task.trace)):
         options = {**options, TRACE: trace}
+    if task.metadata:
+        if len(task.metadata) > METADATA_BYTES_MAX:
+            raise RecordError(
+                f"a task of handler {task.handler!r} has {len(task.metadata)} bytes of headers and other metadata, but the limit is "
+                f"{METADATA_BYTES_MAX}; pass larger data as an argument"
+            )
+        options = {**options, METADATA: task.metadata}
     if not options:
         return encode_task(task.handler, task.kind, task.arguments, 0, now_ms)
     return encode_envelope(

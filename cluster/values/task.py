@@ -44,6 +44,7 @@ class NewTask:
     unsure: tuple[str, ...] = ()
     trace: str = ""
     module: str = field(default="", compare=False)
+    metadata: bytes = b""  # opaque, for libraries such as quorate.celery; 0.2.0 nodes drop it
     priority: str = field(default="normal", metadata=about("high, normal or low: which goes first in its lane."))
     kind: str = field(default="", metadata=about("A part of the handler's work whose cost is learnt apart."))
     unique: str = field(

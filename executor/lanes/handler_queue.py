@@ -148,7 +148,7 @@ def _within(batch: list[Task], bytes_max: int) -> int:
     """How many of the first tasks fit; at least one."""
     total_bytes = 0
     for count, task in enumerate(batch):
-        total_bytes += len(task.arguments)
+        total_bytes += len(task.arguments) + len(task.metadata)
         if total_bytes > bytes_max:
             return max(1, count)
     return len(batch)

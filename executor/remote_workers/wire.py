@@ -168,6 +168,8 @@ def run_message(
             run.lease = task.lease
         if task.expires_ms:
             run.expires_in_s = task.expires_ms / 1000 - beat_came_s
+        if task.metadata:
+            run.metadata = task.metadata
         if task.answered:
             run.answered = task.answered
         if task.trace:

@@ -138,7 +138,7 @@ class RunTasks(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[TaskRun, _Mapping]]] = ...) -> None: ...
 
 class TaskRun(_message.Message):
-    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones")
+    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones", "metadata")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +152,7 @@ class TaskRun(_message.Message):
     TRACE_FIELD_NUMBER: _ClassVar[int]
     ANSWERED_FIELD_NUMBER: _ClassVar[int]
     ZONES_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
     number: int
     key: int
     attempt: int
@@ -165,7 +166,8 @@ class TaskRun(_message.Message):
     trace: str
     answered: int
     zones: bytes
-    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ...) -> None: ...
+    metadata: bytes
+    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ...) -> None: ...
 
 class TaskNumbers(_message.Message):
     __slots__ = ("numbers",)

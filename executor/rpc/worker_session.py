@@ -150,6 +150,7 @@ class WorkerSession:
                 expires_ms=int(expires_s * 1000),
                 answered=run.answered,
                 trace=run.trace,
+                metadata=run.metadata,
             )
             (checks if run.is_question else tasks).append(task)
         return RunTasks(tasks=tasks, checks=checks)

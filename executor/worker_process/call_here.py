@@ -64,7 +64,13 @@ def _begin(task: Task) -> tuple[HandlerCall, Context]:
     """Raises `UnknownHandler`."""
     lost = max(0, task.attempt - 1 - task.answered)
     context = Context(
-        key=task.key, attempt=task.attempt, handler=task.handler, kind=task.kind, trace=task.trace, lost_attempts=lost
+        key=task.key,
+        attempt=task.attempt,
+        handler=task.handler,
+        kind=task.kind,
+        trace=task.trace,
+        lost_attempts=lost,
+        metadata=task.metadata,
     )
     return Calls(RunnableHandlers()).find(task.handler, task.kind), context
 

@@ -23,6 +23,7 @@ from quorate.executor.retries import MISFIT, class_names
 from quorate.executor.task import Fault, Status
 from quorate.executor.time_zones import split_zones
 from quorate.executor.worker_process.check_call import check_as_handler
+from quorate.executor.worker_process.django_connections import closing_connections
 from quorate.executor.worker_process.lazy_results import running_to_end, unfinished_work
 from quorate.executor.worker_process.meter import Pace
 from quorate.executor.worker_process.submitted_functions import SubmittedFunctions
@@ -163,8 +164,9 @@ def _is_apart(registered: RegisteredHandler) -> bool:
 class Calls:
     """All functions that this process can call: those of `handlers`, their checks, and submitted ones that were announced."""
 
-    def __init__(self, handlers: Mapping[str, RegisteredHandler]) -> None:
+    def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
         self._handlers = handlers
+        self._is_worker = is_worker  # elsewhere the database connections belong to the caller, such as a test
         self._functions = SubmittedFunctions()
         self._found: dict[tuple[str, str], HandlerCall] = {}
 
@@ -182,6 +184,8 @@ class Calls:
         found = self._found.get((handler, kind))
         if found is None:
             found = HandlerCall(self._registered(handler), handler)
+            if self._is_worker:
+                found.function = closing_connections(found.function, is_async=found.is_async)
             if len(self._found) >= KNOWN_MAX:
                 self._found.clear()
             self._found[(handler, kind)] = found

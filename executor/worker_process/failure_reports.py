@@ -22,6 +22,7 @@ from quorate.executor.handlers.hooks import failure_hooks
 from quorate.executor.handlers.registry import qualified_name
 from quorate.executor.retries import MISFIT
 from quorate.executor.task import Fault, Status
+from quorate.executor.worker_process.django_connections import close_connections
 from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.output import Output
 
@@ -74,6 +75,7 @@ class FailureReports:
                 print(f"{untold} failures were not told to @on_failure: it is too slow", file=sys.stderr)
             for hook in failure_hooks():
                 context.run(self._call, hook, failure)
+            close_connections()
             self._waiting.task_done()
             del failure, context  # with all that the run had in its frames
 

@@ -29,6 +29,7 @@ from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import WorkerSpec
 from quorate.executor.task import Form
 from quorate.executor.worker_process.calls import Calls, clean
+from quorate.executor.worker_process.django_connections import close_connections
 from quorate.executor.worker_process.failure_reports import FailureReports
 from quorate.executor.worker_process.fork_guard import ForkGuard
 from quorate.executor.worker_process.lazy_results import in_new_loop
@@ -68,7 +69,7 @@ def main(spec: WorkerSpec) -> int:
         services = Services(
             data=data,
             table=table,
-            calls=Calls(handlers),
+            calls=Calls(handlers, is_worker=True),
             results=ResultSender(data, failures),
             output=output,
             side=side,
@@ -78,6 +79,7 @@ def main(spec: WorkerSpec) -> int:
         form = _form(spec, services)
         wait_for = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
         _run_start_hooks(wait_for)
+        close_connections()
         task_log.join()
     except HandlerLoadError as error:
         side.post_last(["refused", clean(str(error))], REFUSED_S)

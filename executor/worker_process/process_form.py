@@ -129,7 +129,7 @@ class ProcessForm:
                     continue
                 self._last = interrupt.running = number
             capture.task = task
-            _, _, _, name, arguments, kind, _, lease, expires_ms, _, _, trace = task
+            _, _, _, name, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
             numbers[0] = number
             starts[0] = now_s  # from here on it pays for a death
             try:

@@ -27,13 +27,14 @@ class TaskContext:
         self._context: Context | None = None
 
     def make(self) -> Context:
-        _, key, attempt, handler, _, kind, *_, answered, trace = self.fields
+        _, key, attempt, handler, _, kind, *_, answered, trace, metadata = self.fields
         self._context = Context(
             key=key,
             attempt=attempt,
             handler=handler,
             kind=kind,
             trace=trace,
+            metadata=metadata,
             lost_attempts=max(0, attempt - 1 - answered),
             report=lambda done, total, note: self._reports.add(self._number, done, total, note),
             is_cancelled=self.is_cancelled,
@@ -42,7 +43,7 @@ class TaskContext:
 
     @property
     def trace(self) -> str:
-        return traceparent_here(self.fields[-1])
+        return traceparent_here(self.fields[-2])
 
     def progress(self, done: float, total: float | None, note: str) -> None:
         """As `Context.progress`."""

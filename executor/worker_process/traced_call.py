@@ -15,9 +15,9 @@ from quorate.executor.worker_process.calls import HandlerCall
 
 def traced(call: HandlerCall, task: Sequence[Any]) -> Callable[..., Any]:
     """The function of `call`, to be called for this task. `task`: the fields of an `executor.Task`."""
-    if not (task[-1] and traces.is_loaded()):
+    if not (task[-2] and traces.is_loaded()):
         return call.function
-    _, key, attempt, name, *_, trace = task
+    _, key, attempt, name, *_, trace, _ = task
     checked = checked_handler(name)
     span = partial(
         traces.run_span,

@@ -1,4 +1,4 @@
-"""An ordinary application of Celery, with its two lines changed. Its tests run it in memory and on a real cluster."""
+"""An ordinary Celery application with its imports and broker changed. Its tests run it in memory and on a real cluster."""
 
 from __future__ import annotations
 
@@ -24,6 +24,11 @@ app.conf.update(
 
 class ShopError(Exception):
     pass
+
+
+class FormattedError(Exception):
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(f"{status}: {text}")
 
 
 @app.task
@@ -61,6 +66,7 @@ def flaky(folder: str, succeed_at: int) -> int:
 def fails(kind: str) -> None:
     raise {
         "value": ValueError("no such order: 7"),
+        "formatted": FormattedError(404, "no"),
         "own": ShopError("closed"),
         "two": UnicodeDecodeError("a", b"b", 0, 1, "c"),
     }[kind]

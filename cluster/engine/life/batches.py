@@ -63,8 +63,11 @@ class Batches:
                 others.append((key, answer))
         tasks = [store.records[key].task for key in begun]
         self._steps.out.runs += [
-            _new(Task, (seq, key, 1, handler, arguments, kind, level, session, expires_ms, stored_s, answered, trace))
-            for seq, key, _, handler, arguments, kind, level, _, expires_ms, stored_s, answered, trace in tasks
+            _new(
+                Task,
+                (seq, key, 1, handler, arguments, kind, level, session, expires_ms, stored_s, answered, trace, meta),
+            )
+            for seq, key, _, handler, arguments, kind, level, _, expires_ms, stored_s, answered, trace, meta in tasks
         ]
         return others
 

@@ -139,7 +139,8 @@ class FastPath:
         level = LEVELS[event.place.priority]
         expires_ms = map(event.expires_ms.get, keys, repeat(0)) if event.expires_ms else repeat(0)
         traces = map(event.traces.get, keys, repeat("")) if event.traces else repeat("")
-        fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces
+        metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
+        fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces, metadata
         rows = zip(keys, keys, repeat(1), handlers, arguments, kinds, *fixed)
         if not (event.executed or event.ways) and self._are_new(keys):
             self._running.update(zip(keys, entries, strict=True))
@@ -237,6 +238,7 @@ class FastPath:
                     level=LEVELS[place.priority],
                     expires_ms=envelope.expires_ms,
                     trace=envelope.trace,
+                    metadata=envelope.metadata,
                 )
             ]
         )

@@ -72,6 +72,7 @@ class Delivered:
     ways: Mapping[int, Way] = field(default_factory=dict)
     expires_ms: Mapping[int, int] = field(default_factory=dict)
     traces: Mapping[int, str] = field(default_factory=dict)
+    metadata: Mapping[int, bytes] = field(default_factory=dict)
     stored_s: float = 0.0
 
 

@@ -33,6 +33,7 @@ from quorate.cluster.values.envelope import (
     decode_key,
     decode_keys,
     expiry_of,
+    metadata_of,
     trace_of,
 )
 from quorate.cluster.values.errors import RecordError
@@ -161,6 +162,7 @@ class RecordSorter:
         others: list[int] = []
         expires_ms: dict[int, int] = {}
         traces: dict[int, str] = {}
+        metadata: dict[int, bytes] = {}
         level = LEVELS[place.priority]
         for at, (key, offset, value, handler, kind, arguments, _, (after, options)) in enumerate(
             zip(keys, offsets, values, *columns, repeat(NOTHING_SAID) if details is None else details, strict=False)
@@ -184,9 +186,11 @@ class RecordSorter:
                 terms = self._terms.terms_if_any(handler)
             is_marked = CLAIMED in options or TENANT in options
             if key in held or needs_claim(terms, after=after, is_taken_over=offset < claim_below, is_marked=is_marked):
-                expires, trace = expiry_of(options), trace_of(options)
+                expires, trace, meta = expiry_of(options), trace_of(options), metadata_of(options)
                 answered = answered_of(options) if after else 0
-                task = _new(Task, (key, key, 0, handler, arguments, kind, level, 0, expires, stored_s, answered, trace))
+                task = _new(
+                    Task, (key, key, 0, handler, arguments, kind, level, 0, expires, stored_s, answered, trace, meta)
+                )
                 deaths, retry_of = (deaths_of(options), _dead_key(options)) if options else (0, 0)
                 if offset < claim_below and not needs_claim(
                     terms, after=after, is_taken_over=False, is_marked=is_marked
@@ -201,16 +205,18 @@ class RecordSorter:
                     expires_ms[key] = expiry_of(options)
                 if options and (trace := trace_of(options)):
                     traces[key] = trace
+                if options and (meta := metadata_of(options)):
+                    metadata[key] = meta
         events: list[Event | Arrived] = []
         if len(others) == len(keys):
             plain = self._delivered(place, keys, offsets, values, columns, executed, ways, stored_s)
-            events.append(replace(plain, expires_ms=expires_ms, traces=traces))
+            events.append(replace(plain, expires_ms=expires_ms, traces=traces, metadata=metadata))
         elif others:
             some = Columns(*([column[at] for at in others] for column in columns))  # type: ignore[arg-type]
             some_keys, some_values = [keys[at] for at in others], [values[at] for at in others]
             some_offsets = [offsets[at] for at in others]
             plain = self._delivered(place, some_keys, some_offsets, some_values, some, executed, ways, stored_s)
-            events.append(replace(plain, expires_ms=expires_ms, traces=traces))
+            events.append(replace(plain, expires_ms=expires_ms, traces=traces, metadata=metadata))
         if claimed:
             events.append(Arrived(records=claimed))
         return events
@@ -330,7 +336,8 @@ def _records(
     """All to be claimed, none with options."""
     handlers, kinds, arguments, _ = columns
     level, no = LEVELS[place.priority], repeat(0)
-    rows = zip(keys, keys, no, handlers, arguments, kinds, repeat(level), no, no, repeat(stored_s), no, repeat(""))
+    fixed = repeat(level), no, no, repeat(stored_s), no, repeat(""), repeat(b"")
+    rows = zip(keys, keys, no, handlers, arguments, kinds, *fixed, strict=False)
     tasks = map(_new, repeat(Task), rows)
     terms = map(terms_of.__getitem__, handlers)
     return list(map(_new, repeat(Record), zip(tasks, no, repeat(place), offsets, terms, values, no, no)))

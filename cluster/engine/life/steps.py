@@ -210,5 +210,6 @@ def _attempt(task: ClaimedTask, lease: int, expires_ms: int) -> Task:
             one.stored_s,
             one.answered,
             one.trace,
+            one.metadata,
         ),
     )

@@ -85,6 +85,7 @@ class HandOver:
             level,
             expires_ms=one.expires_ms,
             trace=one.trace,
+            metadata=one.metadata,
             answered=answered,
         )
         return Record(task, one.after, place, offset, self._terms.terms_if_any(one.handler), value)

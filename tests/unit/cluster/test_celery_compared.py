@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable, Iterator
-from types import ModuleType
+from importlib import import_module
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+
+from quorate.celery import crontab
+from quorate.testing import in_memory
 
 pytestmark = pytest.mark.unit
 
@@ -221,3 +226,67 @@ def test_a_group_has_the_results_of_all(both: tuple[ModuleType, ModuleType]) -> 
     for shop in both:
         done = shop.group(shop.add.s(n, n) for n in range(4))()
         assert (done.get(), done.successful(), len(done), done.completed_count()) == ([0, 2, 4, 6], True, 4, 4)
+
+
+def configured(door: str, *sources: dict[str, Any], namespace: str | None = "CELERY") -> Any:
+    app = import_module(door).Celery("configured", set_as_current=False)
+    for source in sources:
+        app.config_from_object(SimpleNamespace(**source), namespace=namespace)
+    return app
+
+
+@pytest.mark.parametrize("namespace", ["CELERY", None])
+def test_old_setting_names_apply(door: str, namespace: str | None) -> None:
+    old = {
+        "CELERY_ACKS_LATE": True,
+        "CELERYBEAT_SCHEDULE": {"a": 1},
+        "CELERY_ALWAYS_EAGER": True,
+        "CELERYD_TASK_TIME_LIMIT": 7,
+        "CELERY_REJECT_ON_WORKER_LOST": True,
+        "CELERY_DEFAULT_PRIORITY": 8,
+    }
+    conf = configured(door, old, namespace=namespace).conf
+    seen = conf.task_acks_late, conf.beat_schedule, conf.task_always_eager, conf.task_time_limit
+    assert (*seen, conf.task_reject_on_worker_lost, conf.task_default_priority) == (True, {"a": 1}, True, 7, True, 8)
+
+
+def test_a_prefixed_name_wins_over_an_old_one_and_an_assignment_over_both(door: str) -> None:
+    app = configured(door, {"CELERY_TASK_TIME_LIMIT": 1, "CELERYD_TASK_TIME_LIMIT": 2, "task_soft_time_limit": 3})
+    assert (app.conf.task_time_limit, app.conf.task_soft_time_limit) == (1, 3)
+    app.conf.update(CELERY_TASK_TIME_LIMIT=4)
+    assert app.conf.task_time_limit == 4
+
+
+def test_the_last_source_of_settings_replaces_the_first(door: str) -> None:
+    app = configured(door, {"CELERY_TASK_TIME_LIMIT": 1, "CELERY_TASK_ACKS_LATE": True}, {"CELERY_TASK_TIME_LIMIT": 2})
+    assert (app.conf.task_time_limit, app.conf.task_acks_late) == (2, False)
+    app.config_from_object(SimpleNamespace(CELERY_TASK_ACKS_LATE=True))
+    assert (app.conf.task_time_limit, app.conf.task_acks_late) == (None, True)
+
+
+@pytest.mark.parametrize(
+    ("source", "zone"),
+    [
+        ({"TIME_ZONE": "Asia/Tokyo"}, "Asia/Tokyo"),
+        ({"TIME_ZONE": "Asia/Tokyo", "CELERY_TIMEZONE": "Europe/Berlin"}, "Europe/Berlin"),
+        ({}, "UTC"),
+    ],
+)
+def test_schedules_and_now_use_the_zone_of_django(door: str, source: dict[str, Any], zone: str) -> None:
+    app = configured(door, source)
+    assert (str(app.timezone), str(app.now().tzinfo)) == (zone, zone)
+    if door == "celery":
+        assert str(import_module("celery.schedules").crontab(hour=2, minute=0, app=app).tz) == zone
+        return
+    nightly = app.task(name="configured.nightly")(configured)
+    app.conf.beat_schedule = {"nightly": {"task": nightly.name, "args": [""], "schedule": crontab(hour=2, minute=0)}}
+    with in_memory() as client:
+        app.sync_schedules()
+        assert [(one.cron, one.zone) for one in client.schedules.list()] == [("0 2 * * *", zone)]
+
+
+@pytest.mark.parametrize("name", ["a", "shop.tasks"])
+def test_a_task_logger_keeps_its_name_below_celery_task(door: str, name: str) -> None:
+    name = f"{name}_{door.replace('.', '_')}"
+    logger = import_module(f"{door}.utils.log").get_task_logger(name)
+    assert (logger is logging.getLogger(name), logger.parent.name) == (True, "celery.task")

@@ -92,7 +92,7 @@ def test_wrong_ones_are_refused_by_name() -> None:
         ({"minute": 60}, r"minute=.*0 to 59"),
         ({"hour": "x"}, r"hour='x'"),
         ({"day_of_month": "*/0"}, "day_of_month"),
-        ({"day_of_month": 13, "day_of_week": 5}, "must both fit"),
+        ({"day_of_month": 13, "day_of_week": 5}, "must both match"),
     ):
         with pytest.raises(Refused, match=said):
             crontab(**fields)
@@ -161,7 +161,7 @@ def test_nothing_is_changed_when_one_of_them_is_wrong(quorate_client: MemoryClie
         "good": {"task": "beat.report", "schedule": 5, "args": ("a",)},
         "bad": {"task": "beat.report", "schedule": "hourly"},
     }
-    with pytest.raises(Refused, match="schedule 'hourly': use seconds"):
+    with pytest.raises(Refused, match="schedule 'hourly' is not supported; use seconds"):
         app.sync_schedules()
     assert quorate_client.schedules.list() == []
     with pytest.raises(Refused, match="without a name"):

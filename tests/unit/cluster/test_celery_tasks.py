@@ -90,9 +90,10 @@ def test_what_a_task_raised_is_raised_again_if_it_can_be_made_here() -> None:
             shop.fails.delay("value").get()
         with pytest.raises(shop.ShopError, match=r"^closed$"):
             shop.fails.delay("own").get()
+        assert shop.fails.delay("two").get(propagate=False).args == ("a", b"b", 0, 1, "c")
         with pytest.raises(TaskDead) as raised:
-            shop.fails.delay("two").get()
-        assert raised.value.was(UnicodeDecodeError)
+            shop.fails.delay("formatted").get()
+        assert raised.value.was(shop.FormattedError)
         failed = shop.fails.delay("value")
         assert (failed.state, failed.failed(), str(failed.result)) == ("FAILURE", True, "no such order: 7")
         assert "Traceback" in str(failed.traceback)
@@ -150,7 +151,7 @@ def test_an_id_may_be_drawn_before_the_submit(quorate_client: MemoryClient) -> N
     assert shop.add.apply_async((1, 2), task_id=id).id == id
     quorate_client.run_all()
     assert AsyncResult(id).get() == 3
-    with pytest.raises(Refused, match=r"no id of a task.*quorate.celery.uuid"):
+    with pytest.raises(Refused, match=r"not a Quorate task ID.*quorate.celery.uuid"):
         shop.add.apply_async((1, 2), task_id="order-7")
 
 
@@ -265,12 +266,12 @@ def test_what_has_no_counterpart_is_refused_with_the_way_to_do_it() -> None:
 
 def test_what_is_done_in_another_way_is_told_once() -> None:
     app = Celery("different", set_as_current=False)
-    with pytest.warns(CeleryDifference, match=r"rate_limit='10/m' is not kept.*quorate limit set"):
+    with pytest.warns(CeleryDifference, match=r"rate_limit='10/m' is ignored.*quorate limit set rate:"):
 
         @app.task(rate_limit="10/m")
         def rare() -> None: ...
 
-    with pytest.warns(CeleryDifference, match=r"task_routes is not used: every node runs"):
+    with pytest.warns(CeleryDifference, match=r"task_routes is ignored: every node runs"):
         app.conf.task_routes = {"shop.*": "shop"}
     app.conf.task_routes = {}
     app.conf.update(task_routes={"shop.*": "other"}, worker_prefetch_multiplier=1)  # told before, and harmless

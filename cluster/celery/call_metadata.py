@@ -1,0 +1,31 @@
+"""The details of one call that Celery sends as message headers, stored as the task's `metadata` (pure)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from quorate.executor import decode_value, encode_value
+
+
+class CallMetadata(NamedTuple):
+    """`eta` and `expires` are ISO 8601 strings. `ignore_result` is None unless the call overrides the task's option."""
+
+    root_id: str | None = None
+    parent_id: str | None = None
+    eta: str | None = None
+    expires: str | None = None
+    ignore_result: bool | None = None
+    headers: Mapping[str, Any] | None = None
+    is_expired: bool | None = None  # it expires before it is due, which the submit option `expires_s` cannot express
+
+    def encode(self) -> bytes:
+        """Return the stored form, which is empty if nothing is set. Raises `PayloadError`."""
+        given = {name: value for name, value in self._asdict().items() if value is not None}
+        return encode_value(given) if given else b""
+
+    @classmethod
+    def decode(cls, data: bytes) -> CallMetadata:
+        """Read the stored form. Fields that a newer version added are skipped. Raises `PayloadError`."""
+        given = decode_value(data) if data else None
+        return cls(*map(given.get, cls._fields)) if isinstance(given, dict) else cls()

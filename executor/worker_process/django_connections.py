@@ -1,0 +1,90 @@
+"""Closes Django's database connections around each task, as Django does around each request (shell).
+
+Otherwise a connection that the database has ended fails every later task of its worker, and idle workers use up the database's
+connection slots. Django is never imported here: nothing happens until the application has imported `django.db`.
+
+A connection belongs to one thread. A plain handler uses that of its own thread. All `sync_to_async` calls of a process, including the async
+ORM methods, run in one shared thread, whose connection stays open while any async task is running unless it is broken.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import cache
+from importlib.util import find_spec
+from typing import Any
+
+DJANGO = "django.db"
+
+_async_tasks: set[object] = set()
+_queued: dict[bool, Future[None]] = {}  # the latest job of each kind for the shared thread
+
+
+def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Callable[..., Any]:
+    """Return a function that calls `function` and then closes connections, or `function` itself if Django is not installed."""
+    if not _is_installed():
+        return function
+    modules = sys.modules
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return function(*args, **kwargs)
+        finally:
+            if DJANGO in modules:
+                close_connections()
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        _async_tasks.add(token := object())
+        try:
+            return await function(*args, **kwargs)
+        finally:
+            _async_tasks.discard(token)
+            if DJANGO in modules:
+                _close_in_shared_thread()
+
+    return call_async if is_async else call
+
+
+def close_connections() -> None:
+    """Close the connections of this thread and of the shared thread. A worker also calls it before its first task."""
+    if DJANGO in sys.modules:
+        _close(only_broken=False)
+        _close_in_shared_thread()
+
+
+@cache
+def _is_installed() -> bool:
+    return "django" in sys.modules or find_spec("django") is not None
+
+
+def _close(*, only_broken: bool) -> None:
+    # The task has had its effect, so nothing that goes wrong here may fail it. Django may not even be configured.
+    with suppress(Exception):
+        connections = sys.modules[DJANGO].connections
+        if "settings" not in vars(connections):  # never used; reading them would load Django's settings
+            return
+        for connection in connections.all():
+            with suppress(Exception):
+                if connection.connection is not None and not (only_broken and _is_sound(connection)):
+                    connection.close()
+            if connection.in_atomic_block and not only_broken:  # an interrupted task never left it: start afresh
+                del connections[connection.alias]
+
+
+def _is_sound(connection: Any) -> bool:
+    return bool(not connection.errors_occurred or connection.is_usable())
+
+
+def _close_in_shared_thread() -> None:
+    """Queue the closing without waiting for it. The thread works in order, so it is done before any later query."""
+    thread = getattr(getattr(sys.modules.get("asgiref.sync"), "SyncToAsync", None), "single_thread_executor", None)
+    if thread is None or not getattr(thread, "_threads", True):  # it has never run anything
+        return
+    only_broken = bool(_async_tasks)  # another task may have a cursor open
+    queued = _queued.get(only_broken)
+    if queued is None or queued.running() or queued.done():
+        with suppress(RuntimeError):  # the process is exiting
+            _queued[only_broken] = thread.submit(_close, only_broken=only_broken)

@@ -1,0 +1,144 @@
+"""How `quorate.celery` stores calls, results and exceptions, and that it still reads what 0.2.0 stored."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from datetime import datetime
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+import pytest
+
+from quorate import Refused, TaskDead, handler
+from quorate.celery import Celery, CeleryDifference, Task
+from quorate.cluster.celery.stored_errors import raised_by
+from quorate.executor.handlers.registry import registered
+from quorate.testing import MemoryClient, in_memory
+
+pytestmark = pytest.mark.unit
+
+app = Celery("stored", set_as_current=False)
+ran: list[str] = []
+
+
+@pytest.fixture
+def client() -> Iterator[MemoryClient]:
+    ran.clear()
+    with in_memory(at_once=True) as made:
+        yield made
+
+
+@app.task(bind=True)
+def shows(self: Any, value: object) -> str:
+    if self.request.retries == 2:
+        raise self.retry(countdown=0)
+    return repr([value, self.request.retries, self.request.kwargs])
+
+
+@app.task
+def echo(value: object) -> object:
+    return value
+
+
+@handler(name="stored.plain_result")
+def plain_result() -> object:
+    return {1: "a", "tag": {"celery:type": "int", "value": "0x1"}}
+
+
+def test_a_call_of_0_2_0_runs_and_retries_with_its_own_keys(client: MemoryClient) -> None:
+    old = client.submit(shows.name, {1: "a"}, **{"celery:retries": 2})  # type: ignore[call-overload]
+    assert app.AsyncResult(old.key).get() == "[{1: 'a'}, 3, {}]"
+
+
+def test_a_result_of_0_2_0_loads_unchanged(client: MemoryClient) -> None:
+    assert app.AsyncResult(client.submit(plain_result).key).get() == plain_result()
+
+
+def test_an_error_of_0_2_0_is_rebuilt_from_its_message() -> None:
+    dead = TaskDead("ValueError: no such order\nTraceback (most recent call last):\n", ["builtins.ValueError"])
+    assert repr(raised_by(dead)) == "ValueError('no such order')"
+
+
+def test_ordinary_calls_and_results_are_stored_as_in_0_2_0(client: MemoryClient) -> None:
+    result = echo.apply_async(({"a": [1]},), countdown=1, headers={"tenant": "acme"}, ignore_result=False)
+    assert (client.submitted[0].args, client.submitted[0].kwargs) == (({"a": [1]},), {})
+    assert result.handle.result() == {"a": [1]}
+
+
+def test_a_result_that_looks_like_a_stored_state_is_returned_as_it_is(client: MemoryClient) -> None:
+    value = {"celery:state": "FAILURE", "value": 1}
+    assert echo.delay(value).get() == value
+
+
+def test_keys_are_kept_if_the_serializer_is_not_json(client: MemoryClient) -> None:
+    assert shows.apply_async(({1: "a"},), serializer="pickle").get() == "[{1: 'a'}, 0, {}]"
+
+
+def test_headers_are_limited(client: MemoryClient) -> None:
+    with pytest.raises(Refused, match="limit is 8192"):
+        echo.apply_async((1,), headers={"large": "x" * 9000})
+    with pytest.raises(Refused, match=r"headers .* cannot be serialized"):
+        echo.apply_async((1,), headers={"odd": object()})
+
+
+@pytest.mark.parametrize(
+    "name", ["lazy.Error", "lazy.function", "lazy.Plain", "this.Error", "builtins.SystemExit", "Error"]
+)
+def test_a_stored_name_imports_and_calls_nothing(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    called: list[object] = []
+    lazy = ModuleType("lazy")
+    plain = type("Plain", (), {"__init__": lambda self, text: called.append(text)})
+    vars(lazy).update(__getattr__=called.append, function=called.append, Plain=plain)
+    monkeypatch.setitem(sys.modules, "lazy", lazy)
+    dead = TaskDead("Error: text", [name])
+    assert raised_by(dead) is dead
+    assert (called, "this" in sys.modules) == ([], False)
+
+
+@pytest.mark.parametrize("ignore_result", [True, False])
+def test_a_returned_coroutine_or_generator_runs_as_part_of_the_task(client: MemoryClient, ignore_result: bool) -> None:
+    async def awaited() -> None:
+        ran.append(f"awaited, retry {coroutine.request.retries}")
+        if not coroutine.request.retries:
+            raise OSError
+
+    @app.task(ignore_result=ignore_result, autoretry_for=(OSError,), default_retry_delay=0)
+    def coroutine() -> object:
+        return awaited()
+
+    @app.task(ignore_result=ignore_result)
+    def generator() -> Iterator[int]:
+        yield 1
+        ran.append("generated")
+
+    @app.task(ignore_result=ignore_result)
+    def unfinished() -> object:
+        return [generator.run()]
+
+    assert [task.delay().state for task in (coroutine, generator, unfinished)] == ["SUCCESS", "SUCCESS", "FAILURE"]
+    assert ran == ["awaited, retry 0", "awaited, retry 1", "generated"]
+
+
+def test_an_old_setting_name_changes_the_guarantee() -> None:
+    made = Celery("old_names", set_as_current=False)
+    made.config_from_object(SimpleNamespace(CELERY_ACKS_LATE=True), namespace="CELERY")
+    task = made.task(name="old_names.task")(lambda: None)
+    made.load_tasks()
+    assert registered()[task.name].declaration.guarantee == "at-least-once"
+
+
+class Overriding(Task):
+    def apply_async(self, *args: Any, **options: Any) -> Any:
+        return super().apply_async(*args, **options)
+
+
+def test_a_schedule_converts_its_arguments_and_warns_of_an_override(client: MemoryClient) -> None:
+    made = Celery("scheduled", task_cls=f"{__name__}:Overriding", set_as_current=False)
+    task = made.task(name="scheduled.task")(lambda value: ran.append(repr(value)))
+    value = {1: datetime.fromisoformat("2027-01-31")}
+    made.conf.beat_schedule = {"often": {"task": task.name, "schedule": 5, "args": [value]}}
+    with pytest.warns(CeleryDifference, match="without calling your apply_async"):
+        made.sync_schedules()
+    client.advance(5)
+    assert ran == ["{'1': datetime.datetime(2027, 1, 31, 0, 0)}"]
