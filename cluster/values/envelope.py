@@ -142,8 +142,8 @@ def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes
         )
     if len(kind) > KIND_CHARACTERS_MAX:
         raise RecordError(
-            f"task of handler {handler!r} has a kind of {len(kind)} characters, the limit is {KIND_CHARACTERS_MAX}: "
-            "a kind names a sort of work, data belongs into the arguments"
+            f"task of handler {handler!r} has a kind of {len(kind)} characters, the limit is "
+            f"{KIND_CHARACTERS_MAX}: use a short category name, and pass data as arguments"
         )
     return body
 
@@ -151,10 +151,10 @@ def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes
 def decode_envelope(value: bytes | None) -> Envelope:
     """Raises `RecordError` for anything that is no envelope of a version that this node knows."""
     if value is None or len(value) < 4 or value[:2] != MAGIC:
-        raise RecordError("the record is no Quorate task (magic bytes missing)")
+        raise RecordError("the record is not a Quorate task (magic bytes missing)")
     if not VERSION_WITHOUT_KIND <= value[2] <= VERSION:
         raise RecordError(
-            f"the record has envelope version {value[2]}, this node reads up to version {VERSION}: update this node"
+            f"the record has envelope version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
         )
     try:
         fields = msgpack.unpackb(value[3:], max_bin_len=RECORD_BYTES_MAX)

@@ -50,7 +50,7 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
-        error = f"a unique value of {len(task.unique)} characters: shorten it to {UNIQUE_CHARACTERS_MAX}"
+        error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
     if task.unique and not UNIQUE_LEAST_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
@@ -82,9 +82,9 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
     if not key or 0 < key < high_water:
         return None
     if is_behind and 0 < key <= KEY_MAX:
-        error = f"this node cannot tell whether key {key} was handed out: submit it again, here or elsewhere"
+        error = f"this node cannot yet tell whether key {key} was issued: submit it again, to this node or another"
         return Submitted(key=key, error=error, code="unavailable")
-    return Submitted(key=key, error=f"key {key} was never handed out: draw keys by reserve", code="invalid")
+    return Submitted(key=key, error=f"key {key} was never issued: get keys from Client.reserve", code="invalid")
 
 
 def encode_new_task(

@@ -1,6 +1,10 @@
-"""What applications say of tasks and hear of them.
+"""The values that describe a task: what is submitted, and what the cluster reports about it.
 
-Keys are positive 64-bit integers. Times are seconds (`_s`), wall-clock times are milliseconds since 1970 (`_ms`).
+Keys are positive 64-bit integers. Names that end in `_s` are durations in seconds. Times that end in `_ms` are
+milliseconds since the Unix epoch.
+
+The fields of `NewTask` that have a help text define the task options. `client.options`, task files, the CLI, the wire
+format and schedules derive from them, or `tests/unit/cluster/test_options.py` compares them.
 """
 
 from __future__ import annotations
@@ -15,28 +19,50 @@ UNIQUE_LEAST_S = 0.001  # stands for `unique_for_s=0`, because 0 on the wire mea
 
 
 class TaskState(enum.Enum):
-    """Where a task is, as far as the asked node knows."""
+    """The state of a task. Any node can report it. `DONE`, `DEAD`, `CANCELLED` and `EXPIRED` are final.
 
-    UNKNOWN = "unknown"  # the key was never handed out
-    DELAYED = "delayed"  # not due yet; told by the node that took it
-    WAITING = "waiting"  # handed out, not executed: stored in Kafka, running somewhere, or never submitted
-    RUNNING = "running"  # in the hands of `node`
-    RETRYING = "retrying"  # an attempt failed, the next one is on its way
-    IN_DOUBT = "in doubt"  # nobody knows whether it had its effect: an operator decides
+    Attributes:
+        UNKNOWN: The key was never issued.
+        DELAYED: The task is not due yet.
+        WAITING: The task is queued, or the key was issued but never submitted. A running task can also appear as
+            waiting until its node has reported it.
+        RUNNING: A node has taken the task.
+        RETRYING: An attempt failed, and the next one has not started.
+        IN_DOUBT: The check could not determine whether the task's effect happened. An operator must decide.
+        DONE: The task succeeded.
+        DEAD: The task failed permanently and is in the dead-letter queue.
+        CANCELLED: The task was cancelled or purged.
+        EXPIRED: The task did not start before its expiry time.
+    """
+
+    UNKNOWN = "unknown"
+    DELAYED = "delayed"
+    WAITING = "waiting"
+    RUNNING = "running"
+    RETRYING = "retrying"
+    IN_DOUBT = "in doubt"
     DONE = "done"
-    DEAD = "dead"  # failed for good; the record is in `<prefix>.dead`
-    CANCELLED = "cancelled"  # never to run: cancelled, or purged
-    EXPIRED = "expired"  # not begun within its time, so never
+    DEAD = "dead"
+    CANCELLED = "cancelled"
+    EXPIRED = "expired"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewTask:
-    """One task to submit. `arguments` is `encode_arguments(args, kwargs)`; key 0 asks the node to choose one. `unsure`: names of arguments
-    that may have been meant as options; it is refused unless its handler has such parameters. `trace`: the `traceparent` of the span that
-    submits it. `module`: where the submitted function is defined; empty if the handler was given by name.
+    """A task that is ready to submit. Build it with `new_task`.
 
-    The fields with a help are the options of a task, each defined here: `client.options`, task files, commands, messages and schedules take
-    what stands here, or a test compares them with it (`tests/unit/cluster/test_options.py`)."""
+    The fields from `priority` on are the task options, which `Client.options` documents. `at_ms` is the option `at`, in
+    milliseconds since the Unix epoch.
+
+    Attributes:
+        handler: The handler's name.
+        arguments: The arguments, encoded by `quorate.executor.encode_arguments`.
+        key: A reserved key, or 0 to get a new one.
+        unsure: Argument names that resemble options. The task is refused unless the handler has such parameters.
+        trace: The W3C `traceparent` of the submitting span, or empty.
+        module: The module that defines the submitted function, or empty if the handler was given by name.
+        metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.
+    """
 
     handler: str
     arguments: bytes
@@ -44,31 +70,35 @@ class NewTask:
     unsure: tuple[str, ...] = ()
     trace: str = ""
     module: str = field(default="", compare=False)
-    metadata: bytes = b""  # opaque, for libraries such as quorate.celery; 0.2.0 nodes drop it
-    priority: str = field(default="normal", metadata=about("high, normal or low: which goes first in its lane."))
-    kind: str = field(default="", metadata=about("A part of the handler's work whose cost is learnt apart."))
+    metadata: bytes = b""
+    priority: str = field(default="normal", metadata=about("Priority within the lane: high, normal or low."))
+    kind: str = field(default="", metadata=about("Category of the handler's work whose cost is measured separately."))
     unique: str = field(
-        default="", metadata=about("All submits of one value are one task: later ones get the key of the first.")
+        default="", metadata=about("Idempotency key: submits with the same value are one task and get the same key.")
     )
     unique_for_s: float = field(
         default=UNIQUE_FOR_S,
-        metadata=about("So long, and until it was executed, the value is taken; 0: until then only."),
+        metadata=about(
+            "Deduplication window; it always lasts until the task has finished, so 0 means only until then."
+        ),
     )
     guarantee: str = field(
         default="",
-        metadata=about("Of a task of an at-least-once handler: exactly-once (it needs a check) or at-most-once."),
+        metadata=about("Override an at-least-once handler's guarantee: exactly-once (needs a check) or at-most-once."),
     )
-    delay_s: float = field(default=0.0, metadata=about("Not before so long from now."))
-    at_ms: int = field(default=0, metadata=about("Not before then: 2027-01-31T09:00+01:00, or ..Z for UTC."))
-    when_due: str = field(default="run", metadata=about("Of a delayed task: ahead of its lane's queue, or at its end."))
+    delay_s: float = field(default=0.0, metadata=about("Delay before the task may start."))
+    at_ms: int = field(
+        default=0, metadata=about("Earliest start time, such as 2027-01-31T09:00+01:00 or 2027-01-31T08:00Z.")
+    )
+    when_due: str = field(
+        default="run",
+        metadata=about("When a delayed task is due: run (ahead of the lane's queue) or requeue (at its end)."),
+    )
     expires_s: float = field(
         default=0.0,
-        metadata=about("Never begun later than so long from now, or from when it is due; 0: no matter how late."),
+        metadata=about("Do not start the task later than this after it is submitted or due; 0 means no expiry."),
     )
-    tenant: str = field(
-        default="",
-        metadata=about("Whose task it is, of many customers: who submits much at once waits behind the others."),
-    )
+    tenant: str = field(default="", metadata=about("Tenant ID, used for fair scheduling and per-tenant limits."))
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
@@ -76,10 +106,18 @@ TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Submitted:
-    """The answer for one task. `error` is None when the broker acknowledged; else one sentence, and the key may be
-    submitted again. `code` is one of "", "invalid", "unknown-handler", "too-large", "unavailable", "resource-exhausted": too much waits
-    in its lane, come back after `retry_after_s`. `was_bound`: the unique value has a key already, this one, of an earlier submit.
-    `warning`: why an accepted task may not do what the caller meant."""
+    """The result of submitting one task.
+
+    Attributes:
+        key: The task's key, or 0 if it has none. After an error, submit again with this key to avoid a duplicate.
+        error: Why the submit failed, or `None` if Kafka acknowledged the task.
+        code: Empty on success. `"unavailable"` and `"resource-exhausted"` can be retried; `"invalid"`,
+            `"unknown-handler"` and `"too-large"` need a correction.
+        retry_after_s: For `"resource-exhausted"`, how long to wait before submitting again.
+        was_bound: Whether the submit was a duplicate. If so, `key` is that of the earlier task with this `unique`
+            value.
+        warning: Why an accepted task may not do what the caller intended, or empty.
+    """
 
     key: int
     error: str | None = None
@@ -91,7 +129,13 @@ class Submitted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProgressView:
-    """What a running handler said of itself by `context.progress`."""
+    """The progress that a running handler last reported with `context.progress`.
+
+    Attributes:
+        done: The amount of work completed.
+        total: The total amount of work, or `None` if unknown.
+        note: The handler's description of the current step.
+    """
 
     done: float
     total: float | None
@@ -100,10 +144,22 @@ class ProgressView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskStatus:
-    """`result` is the encoded value (`decode_value`) or None. `error`: of a dead task, of the last attempt of one that is retried, or why
-    one is in doubt. `node`: who has it in hand, or had it. `attempt` and `session`: of the last claim of a task that is not executed, 0 if
-    there was none. `is_result_gone`: it was executed, and what it returned is kept no more. `due_ms` (wall clock) and `when_due`: of a
-    delayed task. `error_classes`: of a dead task, what was raised, most special first: "requests.exceptions.Timeout", "builtins.OSError".
+    """The current status of one task.
+
+    Attributes:
+        key: The task's key.
+        state: Its `TaskState`.
+        result: The encoded result. `Client.status` leaves it `None`; use `Client.result`.
+        error: The last error of a dead or retrying task, or why the task is in doubt.
+        node: The node that holds or last held the task, if known.
+        progress: The progress of a running task, if it has reported any.
+        attempt: The attempt number of the latest claim on an unfinished task, or 0.
+        session: The session that made that claim, or 0.
+        is_result_gone: Whether the result was requested but has expired.
+        due_ms: When a delayed task or a retry is due, in milliseconds since the Unix epoch, or 0.
+        when_due: The `when_due` option of a delayed task.
+        error_classes: For a dead task, the names of the exception class and its bases, most specific first, such as
+            `"requests.exceptions.Timeout"` and `"builtins.OSError"`.
     """
 
     key: int
@@ -122,7 +178,13 @@ class TaskStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutputView:
-    """The last part of what a task printed and logged, as `node` captured it."""
+    """The end of a task's printed and logged output, from `Client.output`.
+
+    Attributes:
+        key: The task's key.
+        node: The node that captured the output.
+        text: The output.
+    """
 
     key: int
     node: str
@@ -131,7 +193,18 @@ class OutputView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskCounts:
-    """How many of some tasks are in which state. `dead` has abandoned ones, `waiting` also keys under which nothing was submitted."""
+    """The number of tasks of a group in each state.
+
+    Attributes:
+        done: Tasks that succeeded.
+        dead: Tasks that failed permanently, including abandoned at-most-once tasks.
+        cancelled: Tasks that were cancelled or purged.
+        expired: Tasks that did not start in time.
+        in_doubt: Tasks that await an operator's decision.
+        retrying: Tasks that are waiting for a retry.
+        running: Tasks that a node has taken.
+        waiting: Queued and delayed tasks, and keys that were never submitted.
+    """
 
     done: int = 0
     dead: int = 0
@@ -144,28 +217,46 @@ class TaskCounts:
 
     @property
     def finished(self) -> int:
+        """The number of tasks in a final state: done, dead, cancelled or expired."""
         return self.done + self.dead + self.cancelled + self.expired
 
     @property
     def total(self) -> int:
+        """The number of tasks in all states."""
         return self.finished + self.in_doubt + self.retrying + self.running + self.waiting
 
 
 class CancelState(enum.Enum):
-    """What came of a cancellation, as far as it is known."""
+    """The result of a cancellation request.
 
-    CANCELLED = "cancelled"  # it does not run, and never will
-    RUNNING = "running"  # it had begun on `node`, and was told to stop: wait for it
-    TOO_LATE = "too late"  # it was executed before
-    IN_DOUBT = "in doubt"  # nobody knows whether it had its effect: an operator decides
-    UNSURE = "unsure"  # a node that may run it does not answer; it begins nowhere else. Ask again
-    UNKNOWN = "unknown"  # the key was never handed out
+    Attributes:
+        CANCELLED: The task is not running and never will.
+        RUNNING: The task had started and was told to stop. Wait for it to learn its final state.
+        TOO_LATE: The task had already finished.
+        IN_DOUBT: It is unknown whether the task's effect happened. An operator must decide.
+        UNSURE: A node that may be running the task did not respond. The task will not start elsewhere; cancel again.
+        UNKNOWN: The key was never issued.
+    """
+
+    CANCELLED = "cancelled"
+    RUNNING = "running"
+    TOO_LATE = "too late"
+    IN_DOUBT = "in doubt"
+    UNSURE = "unsure"
+    UNKNOWN = "unknown"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cancellation:
-    """The answer for one task; true where a truth value is asked for if it is cancelled. `node`: on which it had begun by then; part of its
-    effect may be there. `attempt`: the last one that had failed before, 0: none. `why`: what else there is to say, for people."""
+    """The result of cancelling one task. It is truthy if `state` is `CancelState.CANCELLED`.
+
+    Attributes:
+        key: The task's key.
+        state: The `CancelState`.
+        node: The node on which the task had started, or `None`. If set, part of its effect may have happened.
+        attempt: The last attempt that failed before the cancellation, or 0.
+        why: A further explanation for people, or empty.
+    """
 
     key: int
     state: CancelState

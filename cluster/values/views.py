@@ -100,6 +100,8 @@ class NodeView:
         certificate_ends: When its peer certificate expires (ISO 8601), or `None` without TLS between nodes.
         drain: A `DrainState` value.
         why_not_ready: Why the node is not ready. Empty if it is ready or runs version 0.1.
+        ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
+            the last week. Otherwise 0.
     """
 
     name: str
@@ -124,7 +126,7 @@ class NodeView:
     certificate_ends: str | None = None
     drain: str = ""
     why_not_ready: str = ""
-    ledger_lost_ms: int = 0  # when a lost ledger was replaced, if that was within the last week
+    ledger_lost_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -450,7 +452,7 @@ class LabelView:
         p95_s: The p95 of the wall-clock run time.
         cpu_s: The CPU time per run.
         samples: The number of measured runs.
-        routes: Whether this label determines the lane in which new tasks are stored.
+        routes: Whether the cluster currently stores these tasks in `lane`.
     """
 
     handler: str

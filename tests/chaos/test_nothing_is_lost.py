@@ -215,4 +215,4 @@ def test_a_record_that_is_no_task_goes_to_dead_and_other_work_goes_on(
     assert isinstance(dead, DeadRecord)
     reason, value = dead.reason, dead.value
     assert value == b"no envelope"
-    assert "no Quorate task" in reason
+    assert "not a Quorate task" in reason

@@ -235,7 +235,7 @@ def test_a_task_that_waits_for_its_next_attempt_can_be_cancelled(world: World, c
         ("contract_double", {"delay_s": -1.0}, "a delay of -1 s"),
         ("contract_double", {"delay_s": 1.0, "when_due": "soon"}, "when_due 'soon'"),
         ("contract_double", {"expires_s": -1.0}, "expires_s -1"),
-        ("contract_double", {"unique": "x" * 1001}, "a unique value of 1001 characters"),
+        ("contract_double", {"unique": "x" * 1001}, "the unique value has 1001 characters"),
         ("contract_double", {"unique": "x", "unique_for_s": 1e10}, "unique_for_s is 1e"),
         ("contract_double", {"kind": "k" * 101}, "a kind of 101 characters"),
         ("contract_double", {"countdown": 5}, "did you mean 'delay_s'"),
@@ -269,7 +269,7 @@ def test_keys_are_drawn_first_and_two_submits_of_one_are_one_task(client: Client
     tasks = [type(task)(handler=task.handler, arguments=task.arguments, key=one) for one in (key, key, 2**62)]
     answers = client.submit_tasks(tasks)
     assert [(one.key, one.code) for one in answers] == [(key, ""), (key, ""), (2**62, "invalid")]
-    assert "was never handed out" in (answers[2].error or "")
+    assert "was never issued" in (answers[2].error or "")
     client.wait([key], WITHIN_S)
     assert client.submit_tasks(tasks[:1])[0].error is None
     assert client.status(2**62).state is TaskState.UNKNOWN

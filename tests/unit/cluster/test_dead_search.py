@@ -29,7 +29,7 @@ def settlement(key: int, place: str, offset: int = 99) -> StoredRecord:
     return StoredRecord(1, offset, 100, encode_key(key) if key else b"", value)
 
 
-NO_TASK = StoredRecord(1, 8, 100, b"stranger", encode_dead("no Quorate task", b"???"))
+NO_TASK = StoredRecord(1, 8, 100, b"stranger", encode_dead("not a Quorate task", b"???"))
 
 
 def search(
