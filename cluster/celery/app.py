@@ -159,15 +159,17 @@ class Celery:
             raise Refused(
                 f"two tasks are named {name!r}: {qualified_name(known)} and {qualified_name(function)}; rename one with name="
             )
-        task: BaseTask = object.__new__(base or self.Task)
+        kind = task_class(base or self.Task, self, name, function, rest)
+        task: BaseTask = object.__new__(kind)
+        initialize(task, kind, function)
 
-        def build() -> None:
-            initialize(task, task_class(base or self.Task, self, name, function, rest), function)
-            self._keep(task)
+        def rebuild() -> None:
+            if base is None:
+                initialize(task, task_class(self.Task, self, name, function, rest), function)
+                self._keep(task)
 
-        build()
-        self._rebuilds[name] = build if base is None else lambda: None
-        return task
+        self._rebuilds[name] = rebuild
+        return self._keep(task)
 
     def register_task(self, task: BaseTask | type[BaseTask]) -> BaseTask:
         """Register a task that is written as a class with a `run` method, and return its instance."""

@@ -53,14 +53,14 @@ def initialize(task: Task, kind: type[Task], function: Callable[..., Any]) -> No
     """Make `task` a new instance of `kind`, in place, because modules may already refer to it."""
     task.__class__ = kind
     vars(task).pop("run", None)  # a wrapper that the previous class installed
-    kind.__init__(task)
     vars(task).update(
         __wrapped__=function,
         __name__=function.__name__,
         __module__=function.__module__,
         __qualname__=function.__qualname__,
-        can_retry=task.can_retry or bool(task.autoretry_for),
     )
+    kind.__init__(task)
+    task.can_retry = task.can_retry or bool(task.autoretry_for)
 
 
 def declare(task: Task, find: Callable[[], Task]) -> None:

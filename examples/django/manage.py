@@ -1,4 +1,4 @@
-"""An order in Django, and a task that ships it once it is committed: docs/use/outbox.md tells how to run it."""
+"""A Django shop whose orders are shipped by a task after they are committed. See docs/use/outbox.md for how to run it."""
 
 import os
 import sys

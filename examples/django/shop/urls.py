@@ -1,4 +1,4 @@
-"""POST /orders makes an order; GET /orders/1 tells where it is."""
+"""POST /orders creates an order; GET /orders/1 reports whether it has been shipped."""
 
 from django.conf import settings
 from django.db import connection, transaction

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor import Answer, CheckResult, Handler, Outcome, Status, encode_value
+from quorate.executor import Answer, CheckResult, Fault, Handler, Outcome, Status, Task, encode_value
+from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.remote_workers import workers_pb2 as pb
+from quorate.executor.remote_workers.wire import end_message, handler_terms, read_ends, read_handlers, run_message
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
 
 pytestmark = pytest.mark.unit
@@ -132,3 +134,15 @@ def test_large_results_travel_in_several_messages(session: WorkerSession) -> Non
     counts = [len(numbers) for _, numbers in said(session)]
     assert sum(counts) == 10
     assert max(counts) <= 5
+
+
+def test_what_celery_tasks_need_reaches_a_remote_worker_and_returns(session: WorkerSession) -> None:
+    declared = handler_terms(Handler(name="h", finishes_when_cancelled=True))
+    assert read_handlers(pb.WorkerHello(handlers=[declared], slots=1))[0].finishes_when_cancelled
+    sent = Task(0, 7, 3, "h", b"", answered=1, metadata=b"headers")
+    instruction = session.receive(run_message(13, [sent], [None]), EPOCH_S)
+    assert isinstance(instruction, RunTasks)
+    assert [(task.answered, task.metadata) for task in instruction.tasks] == [(1, b"headers")]
+    retries = [Fault(["E"], 2.0, next_arguments=data) for data in (b"next", b"x" * (PAYLOAD_BYTES_MAX + 1))]
+    rows = read_ends(end_message(13, Outcome(3, 7, Status.FAILED, fault=fault)) for fault in retries)
+    assert [row[-1] for row in rows] == [[["E"], 2.0, False, b"next"], [["E"], 2.0, True, None]]
