@@ -11,7 +11,7 @@ from quorate.cluster.values.settings import NodeSettings
 PREFIX = "QUORATE_"
 KAFKA = "QUORATE_KAFKA_"  # any property of its client may follow
 HTTP = "QUORATE_HTTP_AUTHORIZATION_"  # and the name of a service
-OTHERS = ("API", "CA", "CACHE", "CERTIFICATE", "CONFIG", "NAME", "NODE", "SLOTS", "TOKEN")
+OTHERS = ("API", "CA", "CACHE", "CERTIFICATE", "NAME", "NODE", "SLOTS", "TOKEN")
 OF_WORKERS = ("WORKERS_CA", "WORKERS_CERTIFICATE", "WORKERS_KEY", "WORKERS_TOKEN")
 
 

@@ -23,9 +23,18 @@ def unpack_release(release: str, folder: Path) -> Path:
 
 class VersionedNode:
     """`released`: from `unpack_release`. `options`: of the command, apart from those that say where it lives. Its handlers are those of
-    `released/programs/rolling.py`."""
+    `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`."""
 
-    def __init__(self, folder: Path, released: Path, listen: str, api: str, options: Sequence[str]) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        released: Path,
+        listen: str,
+        api: str,
+        options: Sequence[str],
+        handlers: Path = RELEASED / "programs",
+    ) -> None:
+        self._handlers = handlers
         self.name, self.listen, self.api = folder.name, listen, api
         self.data_dir, self._log = folder, folder.with_suffix(".log")
         self._modules = {
@@ -43,7 +52,7 @@ class VersionedNode:
 
     def start(self, version: str = "today") -> None:
         module, path = self._modules[version]
-        paths = f"{path}{os.pathsep}{RELEASED / 'programs'}"
+        paths = f"{path}{os.pathsep}{self._handlers}"
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 [sys.executable, "-m", module, *self._words],

@@ -26,19 +26,22 @@ class HandlerDirectory:
     readers: Mapping[str, Sequence[QueuePartition]] = field(default_factory=dict)
     versions: Mapping[str, Mapping[str | None, Sequence[QueuePartition]]] = field(default_factory=dict)
     modules: Mapping[str, Collection[str]] = field(default_factory=dict)
+    all_know_zones: bool = True
 
     @classmethod
     def of(cls, others: Iterable[NodeNews]) -> Self:
         readers: dict[str, list[QueuePartition]] = {}
         versions: dict[str, dict[str | None, list[QueuePartition]]] = {}
         modules: dict[str, set[str]] = {}
+        all_know_zones = True
         for news in others:
+            all_know_zones &= news.knows_zones
             places = [(topic, partition) for topic, parts in news.reads.items() for partition in parts]
             for handler in news.handlers:
                 readers.setdefault(handler, []).extend(places)
                 versions.setdefault(handler, {}).setdefault(news.parameters.get(handler), []).extend(places)
                 modules.setdefault(handler, set()).add(news.modules.get(handler, ""))
-        return cls(readers, versions, modules)
+        return cls(readers, versions, modules, all_know_zones)
 
     def has(self, handler: str) -> bool:
         """Another node runs it."""

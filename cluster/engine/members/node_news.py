@@ -37,6 +37,7 @@ class NodeNews:
     modules: Mapping[str, str] = field(default_factory=dict)
     reads: Mapping[str, Sequence[int]] = field(default_factory=dict)
     parked: ParkedSeen = field(default_factory=ParkedSeen)
+    knows_zones: bool = True  # false before 0.3, whose clients cannot decode a result with time zones
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -44,6 +45,7 @@ def encode_news(news: NodeNews) -> bytes:
         "name": news.name,
         "api": news.api,
         "limits": LIMITS_COMMAND_VERSION,
+        "zones": news.knows_zones,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "parameters": _bounded(news.parameters),
@@ -88,6 +90,7 @@ def decode_news(status: bytes) -> NodeNews:
                 str(topic): tuple(int(partition) for partition in partitions)
                 for topic, partitions in told.get("reads", {}).items()
             },
+            knows_zones=bool(told.get("zones", not told)),
             parked=_parked(*told.get("parked", ({}, 0))),
             in_hand=tuple(int(key) for key in told.get("in_hand", ())),
             progress={

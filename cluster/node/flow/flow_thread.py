@@ -44,6 +44,7 @@ from quorate.cluster.values.topics import DUE, LANES, QUEUES, task_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorFull, ExecutorStopped, Guarantee, Lane, Outcome, Status, Task
+from quorate.executor.time_zones import split_zones
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +83,7 @@ class FlowThread:
         directory: Callable[[], HandlerDirectory],
     ) -> None:
         self._prefix, self._executor, self._room = prefix, executor, room
-        self._inbox = inbox
+        self._inbox, self._directory = inbox, directory
         terms = HandlerTerms(executor.handlers, guarantee)
         fast_path, life = FastPath(), TaskLife()
         self._store: ReliableStore[ToStore] = ReliableStore(producer, inbox.wake)
@@ -279,7 +280,7 @@ class FlowThread:
                 self._hand_over.done(keys, run_s, now)
             case list():
                 self.tenants.ended(outcome.key for outcome in item if outcome.checked is None)
-                self._hand_over.ended(item, now)
+                self._hand_over.ended(item if self._directory().all_know_zones else _without_zones(item), now)
             case RecordPlace():
                 self._hand_over.adopt(self._tasks.flow.running_of(item), now, is_revoked=True)
                 self._claimed.hear(claims.Revoked(place=item), now)
@@ -333,3 +334,8 @@ class FlowThread:
         held = self._claimed.flow.keys()
         self._claimed.returned([task for task in runs if task.key in held], now)
         self._left.update(task.key for task in runs if task.key not in held)
+
+
+def _without_zones(outcomes: list[Outcome]) -> list[Outcome]:
+    """A node of 0.2 would pass the zones of a stored result on to clients that cannot decode them."""
+    return [one._replace(result=split_zones(one.result)[0]) if one.result else one for one in outcomes]
