@@ -1,4 +1,4 @@
-"""What a handler is told about its task, and what it may say of itself, if it has a parameter named `context`."""
+"""The context that a handler receives if it has a parameter named `context`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,30 @@ NOTE_CHARS_MAX = 200
 
 
 class Context:
-    """Given to handlers that have a parameter named `context`. Belongs to one run of one task."""
+    """Information about the current run of a task, and methods to report on it.
+
+    A handler receives a context if it has a parameter named `context`. The worker creates one for each run. In tests,
+    `quorate.testing.run` does the same.
+
+    Args:
+        key: The task's unique ID, which is the same in every attempt. Use it as an idempotency key.
+        attempt: Attempt number. It starts at 1 and increases, so it can serve as a fencing token.
+        handler: Name of the handler.
+        kind: The `kind` option of the submit, or an empty string.
+        trace: The W3C `traceparent` of the submit, or an empty string.
+        lost_attempts: Number of earlier attempts that ended without an outcome, for example because a worker died.
+        metadata: The value of `NewTask.metadata`, for libraries such as `quorate.celery`.
+        report: Function that receives the values passed to `progress`.
+        is_cancelled: Function that provides the value of `cancelled`.
+
+    Attributes:
+        key: The task's unique ID.
+        attempt: Attempt number.
+        handler: Name of the handler.
+        kind: The `kind` option of the submit.
+        lost_attempts: Number of earlier attempts that ended without an outcome.
+        metadata: The value of `NewTask.metadata`.
+    """
 
     __slots__ = (
         "_io_s",
@@ -46,40 +69,55 @@ class Context:
         self.attempt = attempt
         self.handler = handler
         self.kind = kind
-        self.lost_attempts = lost_attempts  # earlier attempts that ended without an outcome, as when a worker died
-        self.metadata = metadata  # `NewTask.metadata`, for libraries such as quorate.celery
+        self.lost_attempts = lost_attempts
+        self.metadata = metadata
         self._trace = trace
         self._report = report
         self._is_cancelled = is_cancelled
         self._io_s = 0.0
 
     def progress(self, done: float, total: float | None = None, note: str = "") -> None:
-        """Tells those who follow the task how far it is. Cheap: call it as often as you like, five a second leave, the newest always.
+        """Report the task's progress, which appears in its status.
 
-        Raises TypeError or ValueError for what is no number.
+        The call is cheap, so you can make it as often as you like. At most five reports per second are sent, and the
+        latest one is always included.
+
+        Args:
+            done: Amount of work completed, in any unit.
+            total: Total amount of work, or `None` if unknown.
+            note: Short description, truncated to 200 characters.
+
+        Raises:
+            TypeError: `done` or `total` is not a number.
+            ValueError: `done` or `total` is infinite or NaN.
         """
         for name, value in (("done", done), ("total", 0 if total is None else total)):
             if isinstance(value, bool) or not isinstance(value, int | float):
-                raise TypeError(f"progress: {name} is {value!r}; give a number")
+                raise TypeError(f"progress: {name} is {value!r}; expected a number")
             if not math.isfinite(value):
-                raise ValueError(f"progress: {name} is {value!r}; give a finite number")
+                raise ValueError(f"progress: {name} is {value!r}; expected a finite number")
         text = str(note)[:NOTE_CHARS_MAX].encode("utf-8", "replace").decode()
         self._report(float(done), None if total is None else float(total), text)
 
     @property
     def cancelled(self) -> bool:
-        """The task was cancelled or its time is over. For loops in code that no exception can reach."""
+        """Whether the task has been cancelled or has timed out. Poll this in code that exceptions cannot interrupt."""
         return self._is_cancelled()
 
     @property
     def trace(self) -> str:
-        """The W3C `traceparent` for other programs that go on with this task; empty if its submit was in no trace. What OpenTelemetry
-        instruments sends it by itself."""
+        """The W3C `traceparent` to pass to other services, or an empty string if the submit was not traced.
+
+        Libraries that are instrumented with OpenTelemetry propagate it automatically.
+        """
         return traceparent_here(self._trace)
 
     @property
     def logger(self) -> logging.Logger:
-        """What is logged here is kept with the task, from level INFO on. Every other logger is kept too, at its own level."""
+        """A logger whose messages at level INFO and above are saved with the task.
+
+        Messages of other loggers are saved too, according to their own levels.
+        """
         logger = logging.getLogger(f"task.{self.handler}")
         if logger.level == logging.NOTSET:
             logger.setLevel(logging.INFO)
@@ -87,7 +125,14 @@ class Context:
 
     @contextmanager
     def io(self, name: str) -> Iterator[None]:
-        """Names a part that waits for another machine, so that its time counts as such: `with context.io("smtp"): ...`"""
+        """Measure a `with` block as time spent waiting for I/O, as in `with context.io("smtp"): ...`.
+
+        Args:
+            name: Description of the operation, for readers of your code. It is not recorded.
+
+        Yields:
+            `None`.
+        """
         started_s = time.perf_counter()
         try:
             yield
@@ -96,5 +141,5 @@ class Context:
 
     @property
     def io_s(self) -> float:
-        """Seconds spent in the parts named by `io` so far."""
+        """Total seconds that this run has spent in completed `io` blocks."""
         return self._io_s

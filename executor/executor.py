@@ -323,15 +323,29 @@ class Executor:
         self._intake.post(partial(command, frozenset(seqs), kill_after_s))
 
     def give_back(self, handlers: Collection[str] = (), lanes: Collection[Lane] = ()) -> None:
-        """Withdraw queued tasks by handler or lane. This is the 0.1 name of `return_queued`."""
+        """Withdraw queued tasks by handler or lane. This is the 0.1 name of `return_queued`.
+
+        Args:
+            handlers: Withdraw the tasks of these handlers.
+            lanes: Withdraw the tasks in these lanes.
+        """
         self.return_queued(handlers=handlers, lanes=lanes)
 
     def recall(self, seqs: Sequence[int]) -> None:
-        """Withdraw queued tasks by `seq`. This is the 0.1 name of `return_queued`."""
+        """Withdraw queued tasks by `seq`. This is the 0.1 name of `return_queued`.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+        """
         self.return_queued(seqs)
 
     def take_back(self, seqs: Sequence[int], *, kill_after_s: float | None) -> None:
-        """Withdraw or interrupt tasks. This is the 0.1 name of `return_or_interrupt`."""
+        """Withdraw or interrupt tasks. This is the 0.1 name of `return_or_interrupt`.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+            kill_after_s: Unless `None`, kill the runner of a task that is still running after this many seconds.
+        """
         self.return_or_interrupt(seqs, kill_after_s=kill_after_s)
 
     def hold(self, lease: int, until_s: float) -> None:

@@ -19,7 +19,7 @@ from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import ExecutorStatistics, Lane, RunningTask, Status, TaskPlace
 
-STOPPED = KillReason(number=None, status=Status.LOST, why="its node was stopped, and the grace was over")
+STOPPED = KillReason(number=None, status=Status.LOST, why="its node was stopped, and the grace period expired")
 
 log = logging.getLogger(__name__)
 

@@ -260,7 +260,7 @@ def decide(
         return _later(fault.after_s, failures.get(LATER, 0) + 1)
     count = failures.get(name, 0) + 1
     if count >= rule.max_attempts:
-        return GiveUp(why="" if count == 1 else f"{count} attempts failed" + (f" by {name}" if name else ""))
+        return GiveUp(why="" if count == 1 else f"{count} attempts failed" + (f" with {name}" if name else ""))
     if fault.after_s is not None:
         return Again(after_s=min(max(0.0, fault.after_s), AFTER_MAX_S), rule=name)
     return Again(after_s=random() * ceiling_s(rule, count), rule=name)

@@ -15,14 +15,26 @@ from quorate.executor.histogram import Histogram
 
 
 class Resource(StrEnum):
-    """What a task mostly uses: a core, or the answer of another machine."""
+    """The resource that a task mainly uses.
+
+    Attributes:
+        CPU: The task mostly computes.
+        IO: The task mostly waits, for example for another machine.
+    """
 
     CPU = "cpu"
     IO = "io"
 
 
 class Lane(StrEnum):
-    """What a task mostly uses, and whether others may have to wait for it."""
+    """A queue for tasks of similar cost. Lanes keep long tasks from delaying short ones.
+
+    Attributes:
+        CPU_SHORT: Short tasks that mostly compute.
+        CPU_LONG: Long tasks that mostly compute.
+        IO_SHORT: Short tasks that mostly wait for I/O.
+        IO_LONG: Long tasks that mostly wait for I/O.
+    """
 
     CPU_SHORT = "cpu-short"
     CPU_LONG = "cpu-long"
@@ -31,36 +43,58 @@ class Lane(StrEnum):
 
     @property
     def is_long(self) -> bool:
+        """Whether this is one of the two lanes for long tasks."""
         return self in (Lane.CPU_LONG, Lane.IO_LONG)
 
     @property
     def resource(self) -> Resource:
+        """The resource that this lane's tasks mainly use."""
         return Resource.CPU if self in (Lane.CPU_SHORT, Lane.CPU_LONG) else Resource.IO
 
 
 class LogForm(StrEnum):
-    """How a line of the log looks."""
+    """The format of log lines.
+
+    Attributes:
+        TEXT: Plain text.
+        JSON: One JSON object per line.
+    """
 
     TEXT = "text"
-    JSON = "json"  # an object a line
+    JSON = "json"
 
 
 class Form(StrEnum):
-    """In what kind of runner a task runs."""
+    """The type of runner in which a task runs.
 
-    PROCESS = "process"  # one task at a time in the main thread: exact clocks, a sure kill
-    IO_PROCESS = "io-process"  # the same, in one of many processes: blocking I/O
-    THREADS = "threads"  # many threads of one process: blocking I/O of handlers that are declared safe for it
-    LOOP = "loop"  # an event loop: `async def`
+    Attributes:
+        PROCESS: A process that runs one task at a time in its main thread, so the task can be measured exactly and
+            killed safely.
+        IO_PROCESS: The same, but in a larger pool of processes for blocking I/O.
+        THREADS: A process with many threads, for blocking I/O in handlers that are declared thread-safe.
+        LOOP: A process with an event loop, for `async def` handlers.
+    """
+
+    PROCESS = "process"
+    IO_PROCESS = "io-process"
+    THREADS = "threads"
+    LOOP = "loop"
 
     @property
     def is_single(self) -> bool:
-        """A task has the process to itself while it runs."""
+        """Whether a task has the process to itself while it runs."""
         return self in (Form.PROCESS, Form.IO_PROCESS)
 
 
 class Level(IntEnum):
-    """Lower goes first. A waiting task rises with age."""
+    """The priority of a task. Lower values run first, and a queued task gains priority as it waits.
+
+    Attributes:
+        DUE: The highest priority, for delayed tasks that have become due.
+        HIGH: High priority.
+        NORMAL: The default priority.
+        LOW: Low priority.
+    """
 
     DUE = 0
     HIGH = 1
@@ -69,26 +103,53 @@ class Level(IntEnum):
 
 
 class Status(StrEnum):
-    """How a task ended here. RETURNED, EXPIRED and UNKNOWN_HANDLER never started. Of a task with a lease nothing runs any more when this is
-    told."""
+    """How a run ended in the executor.
+
+    For a task with a lease, the handler has completely stopped by the time its status is reported.
+
+    Attributes:
+        DONE: The handler returned.
+        FAILED: The handler raised an exception, or could not be called.
+        TIMED_OUT: The run exceeded its time limit.
+        CANCELLED: The task was cancelled, before or during the run.
+        DIED: The runner exited during the run. This uses an attempt.
+        LOST: The runner exited before it reported the outcome, or for a reason unrelated to this task. The task may
+            have run. This does not use an attempt.
+        RETURNED: The task never started, because it was withdrawn, its lease ended or the executor stopped.
+        EXPIRED: The task never started, because its expiry time had passed.
+        UNKNOWN_HANDLER: The task never started, because its handler is not loaded.
+    """
 
     DONE = "done"
     FAILED = "failed"
     TIMED_OUT = "timed_out"
     CANCELLED = "cancelled"
-    DIED = "died"  # its runner ended while it ran: costs an attempt
-    LOST = "lost"  # its runner ended before it could say how, or for no fault of it: costs none
+    DIED = "died"
+    LOST = "lost"
     RETURNED = "returned"
     EXPIRED = "expired"
     UNKNOWN_HANDLER = "unknown_handler"
 
 
 class Task(NamedTuple):
-    """One run of a handler. `seq` is the caller's own number, `arguments` are still encoded. `kind`: a part of the handler's work that is
-    learnt apart. `lease`: it runs only while this one is held (`Executor.hold`); 0: without any.
-    `expires_ms`: wall clock from which on it is not begun; 0: never. `stored_s`: since when it waits, or the oldest of those that came
-    with it, by the monotonic clock; 0: it is not known. `answered`: how many of the attempts before this one failed, and their
-    process lived on. `trace`: the `traceparent` of its submit's span, empty if there was none."""
+    """A request to run a handler once, for `Executor.offer` and `Executor.check`.
+
+    Attributes:
+        seq: A non-negative number that the caller chooses to identify this run.
+        key: Key of the task, which the handler sees as `context.key`.
+        attempt: Attempt number, starting at 1.
+        handler: Name of the handler.
+        arguments: The result of `encode_arguments`.
+        kind: Name for a subset of the handler's tasks that is measured and labeled separately.
+        level: Priority, as a `Level`.
+        lease: The lease under which the task runs (see `Executor.hold`), or 0 if it needs none.
+        expires_ms: Unix time in milliseconds from which the task is no longer started, or 0 for never.
+        stored_s: The `time.monotonic` time at which the task, or the oldest task of its batch, was stored. 0 if
+            unknown.
+        answered: Number of earlier attempts that reported a failure, as opposed to losing their process.
+        trace: The W3C `traceparent` of the submit, or an empty string.
+        metadata: Opaque bytes from the submitter, which the handler sees as `context.metadata`.
+    """
 
     seq: int
     key: int
@@ -102,13 +163,22 @@ class Task(NamedTuple):
     stored_s: float = 0.0
     answered: int = 0
     trace: str = ""
-    metadata: bytes = b""  # stored with the task by its submitter; the executor only passes it on to the context
+    metadata: bytes = b""
 
 
 class Sample(NamedTuple):
-    """What one run cost, in seconds and bytes. `blocked_s`: neither computing nor waiting for a core: I/O, locks, sleep. `io_s`: the parts
-    named by `context.io`. `step_s`: longest step of a coroutine between two awaits, without its wait for a core. `exact`: no neighbour in
-    the process disturbed it."""
+    """Measurements of one run. Times are in seconds.
+
+    Attributes:
+        wall_s: Elapsed time.
+        cpu_s: CPU time.
+        blocked_s: Time spent neither computing nor waiting for a core, such as I/O, locks and sleep.
+        run_queue_s: Time spent waiting for a core.
+        io_s: Time spent in `Context.io` blocks.
+        memory_bytes: Change in the process's resident memory during the run.
+        step_s: For a coroutine, the longest time between two awaits, excluding time spent waiting for a core.
+        exact: Whether the measurements are unaffected by other tasks in the same process.
+    """
 
     wall_s: float
     cpu_s: float
@@ -121,9 +191,14 @@ class Sample(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """What was raised, by which is decided whether it runs again. `classes`: names of the error's classes, most special first.
-    `after_s`: the handler asked to be run again after so long. `is_final`: running it again cannot help. `next_arguments`: encoded
-    arguments for the next attempt; None keeps the current ones."""
+    """The properties of a failure that determine whether the task is retried. See `decide`.
+
+    Attributes:
+        classes: Names of the exception's class and its base classes, most specific first.
+        after_s: The delay in seconds that the handler requested with `RetryLater`, or `None`.
+        is_final: Whether the failure is permanent, so that a retry cannot help.
+        next_arguments: Encoded arguments for the next attempt, or `None` to keep the current ones.
+    """
 
     classes: Sequence[str] = ()
     after_s: float | None = None
@@ -132,7 +207,13 @@ class Fault(NamedTuple):
 
 
 class Answer(Enum):
-    """What a check says of a task: did it happen?"""
+    """A check's answer to whether a task's side effect has happened.
+
+    Attributes:
+        DONE: The effect happened, so the task succeeds without another run.
+        NOT_DONE: The effect did not happen, so the task can run.
+        UNKNOWN: The check cannot tell. It is called again later, and the task is in doubt if the answer stays unknown.
+    """
 
     DONE = "done"
     NOT_DONE = "not done"
@@ -140,16 +221,33 @@ class Answer(Enum):
 
 
 class CheckResult(NamedTuple):
-    """An answer and, for people, where it comes from."""
+    """A check's answer and the reason for it.
+
+    Attributes:
+        answer: Whether the effect happened.
+        why: Human-readable reason. It is stored and shown to operators, so it must not contain secrets.
+    """
 
     answer: Answer
     why: str = ""
 
 
 class Outcome(NamedTuple):
-    """How one task ended. `result` is encoded; `error` is "Type: message"; times are 0.0 when unknown or not sampled. `output`: what it
-    printed and logged, its last part. `fault`: of one that FAILED in a runner. `checked`: not the task was run but its check was asked, and
-    this is the answer, however that ended."""
+    """The result of one run or one check, as passed to the executor's `on_outcomes` callback.
+
+    Attributes:
+        seq: The task's `seq`.
+        key: The task's key.
+        status: How the run ended.
+        result: The encoded return value for `decode_value`, or `None` if there is none.
+        error: The error message, in the form `Type: message` for an exception.
+        traceback: The formatted traceback, if the handler raised an exception.
+        wall_s: Elapsed seconds, or 0.0 if the run was not measured.
+        cpu_s: CPU seconds, or 0.0 if the run was not measured.
+        output: The last part of the text that the handler printed and logged.
+        fault: Details for the retry decision, if the status is `Status.FAILED` and a runner reported the failure.
+        checked: The answer, for a task that was passed to `Executor.check`. It is set even if the check failed.
+    """
 
     seq: int
     key: int
@@ -165,7 +263,15 @@ class Outcome(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """What a running handler said of itself through `context.progress`."""
+    """A report that a running handler made through `Context.progress`.
+
+    Attributes:
+        seq: The task's `seq`.
+        key: The task's key.
+        done: Amount of work completed.
+        total: Total amount of work, or `None` if unknown.
+        note: Short description.
+    """
 
     seq: int
     key: int
@@ -176,17 +282,35 @@ class Progress(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reason:
-    """Why something is as it is: a rule in words, with the numbers it saw. `at_s` is monotonic, of the process that decided."""
+    """A scheduling decision and its reason, as shown by `quorate lanes --why`.
+
+    Attributes:
+        at_s: Time of the decision on the `time.monotonic` clock of the process that made it.
+        subject: What the decision concerns, such as `"handler thumb"` or `"pool process"`.
+        decision: The change, such as `"threads 16 -> 18"`.
+        why: The rule that applied, with the measurements that triggered it.
+    """
 
     at_s: float
-    subject: str  # "handler thumb", "pool process", "lane io-short"
-    decision: str  # "to cpu-long", "threads 16 -> 18"
+    subject: str
+    decision: str
     why: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Label:
-    """The lane learnt for (handler, kind), and from what. Times in seconds of wall clock."""
+    """The lane that was learned for a handler and kind, with the measurements behind it.
+
+    Attributes:
+        handler: Name of the handler.
+        kind: The task kind, or an empty string.
+        lane: The lane.
+        why: Human-readable reason for the lane.
+        mean_s: Mean elapsed time of a run, in seconds.
+        p95_s: The p95 elapsed time of a run, in seconds.
+        cpu_s: Mean CPU time of a run, in seconds.
+        samples: Number of measured runs.
+    """
 
     handler: str
     kind: str
@@ -194,14 +318,24 @@ class Label:
     why: str
     mean_s: float
     p95_s: float
-    cpu_s: float  # mean
+    cpu_s: float
     samples: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneStatistics:
-    """`slots`: how many tasks of this lane may run at once now. `backlog_s`: seconds of work queued, for all its slots together.
-    `waits_since_s`: the earliest `stored_s` of what is queued, 0 if there is none."""
+    """The current load of one lane.
+
+    Attributes:
+        queued: Number of queued tasks.
+        running: Number of running tasks. A batch of very short tasks in one process counts once.
+        slots: Number of tasks that can currently run concurrently.
+        room: Number of additional tasks that the lane wants. See `Executor.room`.
+        backlog_s: Estimated total run time of the queued tasks in seconds, not divided by the number of slots.
+        mean_s: Mean run time of recent tasks, in seconds.
+        median_wait_s: Median time that recent tasks spent in the queue, in seconds.
+        waits_since_s: The earliest `Task.stored_s` among the queued tasks, or 0 if there is none.
+    """
 
     queued: int
     running: int
@@ -215,7 +349,17 @@ class LaneStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerStatistics:
-    """Counts since the start; means are decayed, so that they follow the recent past."""
+    """Measurements of one handler. The means give more weight to recent runs, and times are in seconds.
+
+    Attributes:
+        count: Number of runs since the executor started.
+        mean_wall_s: Mean elapsed time.
+        mean_cpu_s: Mean CPU time.
+        mean_blocked_s: Mean time spent blocked on I/O, locks or sleep.
+        mean_run_queue_s: Mean time spent waiting for a core.
+        mean_io_s: Mean time spent in `Context.io` blocks.
+        mean_memory_bytes: Mean of `Sample.memory_bytes`.
+    """
 
     count: int
     mean_wall_s: float
@@ -228,8 +372,15 @@ class HandlerStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerRuns:
-    """What became of one handler's runs since the start. `runs`: how long they took; `waits`: how long after they were stored they were
-    sent to a worker."""
+    """Counts and timing histograms of one handler since the executor started. Checks are not counted.
+
+    Attributes:
+        started: Number of tasks that were sent to a runner and not returned.
+        done: Number of successful runs.
+        failed: Number of runs that raised an exception, timed out or crashed.
+        runs: Histogram of run times.
+        waits: Histogram of the time from storing a task to sending it to a runner.
+    """
 
     started: int
     done: int
@@ -240,9 +391,15 @@ class HandlerRuns:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskPlace:
-    """Where a task is that was offered and has not ended. `running_s`: for how long it runs; None: it waits. `pid`: of its process, 0 if it
-    is in none. `handler_running`: so much of its handler runs here, of `handler_max` that may; 0: any number. `lane`: as this executor
-    labels it now."""
+    """The status of an unfinished task in the executor, as returned by `Executor.place`.
+
+    Attributes:
+        running_s: Seconds for which the task has been running, or `None` if it is queued.
+        pid: ID of the process that runs the task, or 0 if it is queued or runs remotely.
+        handler_running: Number of running tasks of the same handler.
+        handler_max: The handler's concurrency limit, or 0 if there is none.
+        lane: The lane that this executor currently assigns to the task.
+    """
 
     running_s: float | None = None
     pid: int = 0
@@ -253,7 +410,15 @@ class TaskPlace:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningTask:
-    """It runs for so long."""
+    """A running task, as returned by `Executor.longest`.
+
+    Attributes:
+        key: Key of the task.
+        handler: Name of the handler.
+        kind: The task kind, or an empty string.
+        lane: The task's lane.
+        running_s: Seconds for which the task has been running.
+    """
 
     key: int
     handler: str
@@ -264,7 +429,18 @@ class RunningTask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunnerStatistics:
-    """One runner. `number`: of the executor. `pid` 0: it is no process of this machine. `running` counts tasks."""
+    """The status of one runner: a worker process or a remote worker.
+
+    Attributes:
+        pid: Process ID, or 0 for a remote worker.
+        form: The type of runner.
+        is_long: Whether the runner is used for long tasks.
+        slots: Number of tasks that it can run concurrently.
+        running: Number of unfinished tasks that have been sent to it.
+        state: Its lifecycle state, such as `"ready"`.
+        rss_bytes: Its resident memory in bytes, or 0 if unknown.
+        number: The number that identifies it within the executor.
+    """
 
     pid: int
     form: Form
@@ -278,8 +454,18 @@ class RunnerStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExecutorStatistics:
-    """A picture of the executor at one moment. `failed` counts FAILED, TIMED_OUT and UNKNOWN_HANDLER; `asked` checks, which count nowhere
-    else."""
+    """A snapshot of an executor, as returned by `Executor.statistics`. Counts start when the executor starts.
+
+    Attributes:
+        lanes: The load of each lane.
+        handlers: Measurements by handler name.
+        workers: Process IDs of the worker processes.
+        done: Number of successful runs.
+        failed: Number of runs that ended as `FAILED`, `TIMED_OUT` or `UNKNOWN_HANDLER`.
+        died: Number of runs that ended as `DIED`.
+        runners: The status of each runner.
+        asked: Number of calls of checks, which the other counts exclude.
+    """
 
     lanes: Mapping[Lane, LaneStatistics]
     handlers: Mapping[str, HandlerStatistics]
@@ -293,11 +479,20 @@ class ExecutorStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """What an operator may change while it runs; None and absent names mean: as measured.
+    """Concurrency limits, rate limits and pauses for one executor. `Executor.tune` changes them at run time.
 
-    `workers`: processes that may run long tasks at once (the reserve comes on top). `io_threads_max`, `loop_tasks_max`: bounds of the
-    other two forms. `handlers`: how many tasks of a handler run at once on this node; `lanes`: the same for a lane; `rates`: how many of a
-    handler start a second. Of what is paused nothing is started.
+    Where a value is `None` or a name is absent, the executor uses its default or adapts to its measurements.
+
+    Attributes:
+        workers: Maximum number of processes that run long tasks concurrently. The reserve for short tasks is
+            additional.
+        io_threads_max: Concurrency limit for blocking I/O tasks.
+        loop_tasks_max: Concurrency limit for tasks in event loops.
+        handlers: Concurrency limits by handler name.
+        lanes: Concurrency limits by lane.
+        rates: Rate limits by handler name, in task starts per second.
+        paused_handlers: Handlers whose tasks are not started.
+        paused_lanes: Lanes whose tasks are not started.
     """
 
     workers: int | None = None

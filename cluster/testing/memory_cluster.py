@@ -45,7 +45,15 @@ from quorate.executor import Handler, decode_arguments
 
 @dataclass(frozen=True, slots=True)
 class SubmittedTask:
-    """One that the cluster has taken, in the words of its submit. `options`: those that were given, by name."""
+    """A task that an in-memory cluster has accepted. `str(task)` formats it as a call, such as `send_mail('ann')`.
+
+    Attributes:
+        handler: Name of the handler.
+        args: Positional arguments after serialization, as the handler receives them.
+        kwargs: Keyword arguments after serialization.
+        options: The task options that differ from their defaults, by `NewTask` field name.
+        key: Key of the task.
+    """
 
     handler: str
     args: tuple[Any, ...]
@@ -130,7 +138,10 @@ class MemoryCluster:
         whys = explain(facts, utc_offset_s)
         if status.state is TaskState.WAITING:
             whys = (
-                WhyView(code="recorded", sentence="this cluster in memory only records tasks: `run_all()` runs it"),
+                WhyView(
+                    code="recorded",
+                    sentence="the task is queued, because this in-memory cluster only records tasks; call `run_all()` to run it",
+                ),
             )
         told = self._told.get(key)
         return ExplainView(

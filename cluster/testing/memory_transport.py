@@ -143,7 +143,8 @@ class MemoryTransports:
         """And the keys that are due now and have not run."""
         if method in CALLS and not hasattr(self._cluster, CALLS[method].function):
             raise Refused(
-                f"{method}: a cluster in memory has tasks, schedules and dead tasks only: ask a real one, `quorate up` starts it"
+                f"{method} is not supported by the in-memory cluster, which has only tasks, schedules and a "
+                "dead-letter queue; start a real cluster with `quorate up`"
             )
         with self._lock:
             try:

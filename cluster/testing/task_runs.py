@@ -25,8 +25,8 @@ from quorate.executor.worker_process.call_here import run_here, run_in_loop
 
 LOOK_S = 0.001  # for the end of a task that another thread runs
 NOTHING_RUNS = (
-    "this cluster in memory only records tasks, so nobody runs what is waited for: call run_all() or run(key) of the test's client before, "
-    "or make it with at_once=True"
+    "the task cannot finish, because this in-memory cluster only records tasks; call run_all() or "
+    "run(key) on the test client before you wait, or create the client with at_once=True"
 )
 
 Answer = TypeVar("Answer")
@@ -120,7 +120,7 @@ class TaskRuns:
         """Also before it is due. Raises `LookupError`."""
         with self._lock:
             if not self._cluster.tasks.has(key):
-                raise LookupError(f"no task {key} was submitted to this cluster in memory")
+                raise LookupError(f"task {key} was not submitted to this in-memory cluster")
         yield from self._run_each([key], early=True)
 
     def _are_open(self, keys: Sequence[int]) -> bool:
@@ -183,7 +183,7 @@ class TaskRuns:
             with self._lock:
                 status = tasks.status(key)
                 if status.state is TaskState.DEAD:  # pytest shows the log of a failing test
-                    _log.warning("task %d of handler %r is dead: %s", key, handler, status.error)
+                    _log.warning("task %d of handler %r failed permanently: %s", key, handler, status.error)
                 self._cluster.recurring.fire()  # a firing may have waited for the end of this run
                 if self.at_once:
                     inside.later.extend(tasks.take_due())

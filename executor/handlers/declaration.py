@@ -104,7 +104,7 @@ class Handler:
         own = self.guarantee or default
         if wanted is not None and wanted is not own and own is not Guarantee.AT_LEAST_ONCE:
             raise HandlerError(
-                f"handler {self.name!r} is {own}, so a task of it cannot be {wanted}; only tasks of at-least-once "
+                f"handler {self.name!r} is {own}, so its tasks cannot be {wanted}; only tasks of at-least-once "
                 "handlers can request another guarantee"
             )
         promised = wanted or own

@@ -57,20 +57,22 @@ _ENDS = {Status(value): number for number, value in _STATUSES.items()} | {
 def read_handlers(hello: pb.WorkerHello) -> tuple[Handler, ...]:
     """What a worker declares; raises HandlerError that says what is wrong with it."""
     if not 1 <= len(hello.handlers) <= HANDLERS_MAX:
-        raise HandlerError(f"the worker names {len(hello.handlers)} handlers; name 1 to {HANDLERS_MAX}")
+        raise HandlerError(f"the worker declares {len(hello.handlers)} handlers; expected 1 to {HANDLERS_MAX}")
     if not 1 <= hello.slots <= SLOTS_MAX:
-        raise HandlerError(f"the worker has {hello.slots} slots; say 1 to {SLOTS_MAX}")
+        raise HandlerError(f"the worker has {hello.slots} slots; expected 1 to {SLOTS_MAX}")
     handlers = tuple(map(_read_handler, hello.handlers))
     names = [handler.name for handler in handlers]
     if twice := sorted({name for name in names if names.count(name) > 1}):
-        raise HandlerError(f"the worker names {', '.join(map(repr, twice))} twice")
+        raise HandlerError(f"the worker declares {', '.join(map(repr, twice))} twice")
     return handlers
 
 
 def _read_handler(terms: pb.HandlerTerms) -> Handler:
     name = terms.name
     if name.startswith(CHECK_OF):
-        raise HandlerError(f"handler {name!r}: names that begin with {CHECK_OF!r} are those of checks")
+        raise HandlerError(
+            f"handler {name!r}: names that start with {CHECK_OF!r} are reserved for checks; choose another name"
+        )
     check = terms.check
     return Handler(
         name=name,
@@ -200,10 +202,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
     if result is not None and len(result) > PAYLOAD_BYTES_MAX:
         result = encode_lost(f"the result has more than {PAYLOAD_BYTES_MAX} bytes; return a reference to the data")
     elif status is None:  # a newer worker, or a wrong one
-        status, error = (
-            Status.FAILED.value,
-            f"the worker ended the task in a way that is not known here: {end.status}",
-        )
+        status, error = (Status.FAILED.value, f"the worker reported an unknown task status: {end.status}")
     elif status == Status.FAILED.value:
         error = error or "the worker gave no reason"
         has_time = end.HasField("retry_after_s") and 0.0 <= end.retry_after_s < math.inf

@@ -96,7 +96,10 @@ class HandlerCall:
             if not self._has_context(args, kwargs):
                 self._add_context(args, kwargs, context())
             elif self.registered.is_declared:
-                raise InvalidCall(f"{self.handler}: 'context' is given by the executor, not by the caller")
+                raise InvalidCall(
+                    f"{self.handler}: the 'context' argument is supplied by the worker; do not pass it when you submit "
+                    "the task"
+                )
         return args, kwargs
 
     def _add_context(self, args: list[Any], kwargs: dict[str, Any], context: Context | None) -> None:
@@ -218,7 +221,7 @@ def result_bytes(name: str, value: object) -> bytes | None:
     except Exception as error:  # its own code is asked, too
         require_finished(name, value)
         why = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
-        return encode_lost(clean(f"what {name!r} returned cannot be sent: {why}"))
+        return encode_lost(clean(f"the return value of {name!r} cannot be sent: {why}"))
 
 
 def require_finished(name: str, value: object) -> None:

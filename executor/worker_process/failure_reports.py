@@ -72,7 +72,10 @@ class FailureReports:
             failure, context = self._waiting.get()
             untold, self.untold = self.untold, 0
             if untold:
-                print(f"{untold} failures were not told to @on_failure: it is too slow", file=sys.stderr)
+                print(
+                    f"{untold} failures were not reported to @on_failure, because the hooks are too slow",
+                    file=sys.stderr,
+                )
             for hook in failure_hooks():
                 context.run(self._call, hook, failure)
             close_connections()

@@ -190,7 +190,7 @@ def test_a_task_that_fails_to_the_end_is_dead_with_its_last_error(client: Client
 def test_a_value_that_cannot_be_sent_is_gone_and_its_task_done(client: Client) -> None:
     handle = client.submit(contract_handlers.contract_object)
     with pytest.raises(
-        ResultGone, match=r"what 'contract_object' returned cannot be sent: .* a builtins\.object cannot be sent"
+        ResultGone, match=r"the return value of 'contract_object' cannot be sent: .* a builtins\.object cannot be sent"
     ):
         handle.result(WITHIN_S)
     assert handle.status().state is TaskState.DONE
@@ -231,7 +231,7 @@ def test_a_task_that_waits_for_its_next_attempt_can_be_cancelled(world: World, c
         ("contract_double", {"priority": "urgent"}, "priority 'urgent': use one of high, normal, low"),
         ("contract_double", {"guarantee": "twice"}, "guarantee 'twice': use one of"),
         ("contract_double", {"guarantee": "exactly-once"}, "needs a check"),
-        ("contract_pays", {"guarantee": "at-most-once"}, "is exactly-once, so a task of it cannot be at-most-once"),
+        ("contract_pays", {"guarantee": "at-most-once"}, "is exactly-once, so its tasks cannot be at-most-once"),
         ("contract_double", {"delay_s": -1.0}, "a delay of -1 s"),
         ("contract_double", {"delay_s": 1.0, "when_due": "soon"}, "when_due 'soon'"),
         ("contract_double", {"expires_s": -1.0}, "expires_s -1"),

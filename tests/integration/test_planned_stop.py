@@ -97,7 +97,7 @@ def test_a_stop_is_told_by_the_probes_and_what_outlives_the_grace_by_the_log(
         assert cluster.await_end(node["name"], timeout_s=30) == 0
         [log] = tmp_path.rglob("node.log")
         assert "stop_waits grace_s=2 for=1 long" in log.read_text()
-        assert "abandoned: attempt 1: its node was stopped, and the grace was over" in log.read_text()
+        assert "abandoned: attempt 1: its node was stopped, and the grace period expired" in log.read_text()
     finally:
         cluster.down()
 

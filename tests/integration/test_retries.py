@@ -113,7 +113,7 @@ def test_a_task_that_kills_its_worker_thrice_is_dead(ground: Ground) -> None:
     key = ground.submit("kills_its_worker")
     assert ground.ended(key) == [TaskState.DEAD]
     assert ground.attempts(key) == [1, 2, 3]
-    assert "3 attempts failed by executor.errors.TaskDied" in ground.dead(key).error
+    assert "3 attempts failed with executor.errors.TaskDied" in ground.dead(key).error
 
 
 def test_a_time_limit_is_an_attempt(ground: Ground) -> None:

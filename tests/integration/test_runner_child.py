@@ -50,7 +50,7 @@ def test_values_errors_and_wrong_calls(runner: Runner) -> None:
     assert "a builtins.object cannot be sent" in (lost_value(result) or "")
     assert runner.outcome(runner.run("leave"))[:3] == ["failed", None, "SystemExit: 3"]
     assert runner.outcome(runner.run("nobody"))[0] == "unknown_handler"
-    assert "'context' is given by the executor" in runner.outcome(runner.run("about", context=1))[2]
+    assert "'context' argument is supplied by the worker" in runner.outcome(runner.run("about", context=1))[2]
 
 
 @pytest.mark.parametrize("name", ["limited_spin", "limited_sleep", "async_limited", "async_limited_spin"])

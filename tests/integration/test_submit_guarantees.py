@@ -85,7 +85,7 @@ def test_the_clusters_default_holds_for_handlers_that_say_nothing(tmp_path: Path
         }
         # Then
         for guarantee in (LEAST, EXACTLY):
-            with pytest.raises(Refused, match=f"'pay' is at-most-once, so a task of it cannot be {guarantee}"):
+            with pytest.raises(Refused, match=f"'pay' is at-most-once, so its tasks cannot be {guarantee}"):
                 client.submit("pay", 1, guarantee=guarantee)
         assert made.stored() == wanted
 

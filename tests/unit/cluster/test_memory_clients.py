@@ -132,7 +132,7 @@ def test_the_test_runs_what_is_due_or_one_task_at_any_time(recorded: MemoryClien
     assert (counts, effects) == (TaskCounts(done=3, dead=1), [2, 1, 0])
     recorded.run(late)
     assert (late.result(), effects[3:]) == (1, [1])
-    with pytest.raises(LookupError, match="no task 4711 was submitted"):
+    with pytest.raises(LookupError, match="task 4711 was not submitted"):
         recorded.run(4711)
 
 
@@ -249,7 +249,10 @@ def test_a_handler_that_fails_leaves_its_reason_in_the_log(
 ) -> None:
     with caplog.at_level(logging.WARNING):
         handle = app.submit("memory_fails")
-    assert "of handler 'memory_fails' is dead: 10 attempts failed; last error: ValueError: broken" in caplog.text
+    assert (
+        "of handler 'memory_fails' failed permanently: 10 attempts failed; last error: ValueError: broken"
+        in caplog.text
+    )
     with pytest.raises(TaskDead, match="broken on purpose"):
         handle.result()
 
@@ -271,7 +274,7 @@ def test_an_interrupt_of_the_test_is_no_failure_of_the_task(
 
 
 def test_what_only_a_cluster_has_is_refused(recorded: MemoryClient) -> None:
-    with pytest.raises(Refused, match="Limits: a cluster in memory has tasks, schedules and dead tasks only"):
+    with pytest.raises(Refused, match="Limits is not supported by the in-memory cluster, which has only tasks"):
         app.limits()
     assert [node.ready for node in app.nodes()] == [True]
     assert app.output(1) is None

@@ -114,7 +114,7 @@ def test_a_submit_may_ask_for_more_only_where_the_handler_says_nothing() -> None
     for which in ({"wanted": Guarantee.EXACTLY_ONCE}, {"default": Guarantee.EXACTLY_ONCE}):
         with pytest.raises(HandlerError, match=r"'plain'.*needs a check"):
             plain.promises(**which)
-    with pytest.raises(HandlerError, match="'once' is exactly-once, so a task of it cannot be at-least-once"):
+    with pytest.raises(HandlerError, match="'once' is exactly-once, so its tasks cannot be at-least-once"):
         once.promises(wanted=Guarantee.AT_LEAST_ONCE)
 
 

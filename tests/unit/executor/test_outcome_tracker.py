@@ -81,7 +81,7 @@ def test_what_a_handler_left_behind_goes_with_its_outcome() -> None:
         (
             Status.LOST,
             STOPPED,
-            "its node was stopped, and the grace was over; process 7 was killed before 'h' finished",
+            "its node was stopped, and the grace period expired; process 7 was killed before 'h' finished",
         ),
         (
             Status.TIMED_OUT,

@@ -92,7 +92,7 @@ def test_each_rule_counts_its_own_failures() -> None:
     failures = {OWN: 1, f"{Busy.__module__}.Busy": 2}
     assert isinstance(decide(policy, raised(ValueError), failures, random.random), Again)
     assert decide(policy, raised(Busy), failures, random.random) == GiveUp(
-        why=f"3 attempts failed by {Busy.__module__}.Busy"
+        why=f"3 attempts failed with {Busy.__module__}.Busy"
     )
 
 

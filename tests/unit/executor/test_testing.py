@@ -71,7 +71,7 @@ def test_the_context_is_that_of_a_task() -> None:
 def test_a_context_given_by_the_caller_is_refused() -> None:
     def about(context: Context) -> None: ...
 
-    with pytest.raises(TypeError, match="'context' is given by the executor"):
+    with pytest.raises(TypeError, match="'context' argument is supplied by the worker"):
         run(about, context=1)
 
 
