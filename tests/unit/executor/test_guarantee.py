@@ -98,7 +98,9 @@ def test_what_is_known_of_a_check_follows_from_what_was_written() -> None:
 def test_a_check_is_a_handler_of_its_own() -> None:
     paying = declared("paying", check=was_paid, check_timeout_s=2.0, timeout_s=60.0, lane="io-long", max_running=3)
     asked = paying.check_handler()
-    assert asked == Handler(name="check of paying", lane=Lane.IO_SHORT, timeout_s=2.0, max_running=3, retry=None)
+    assert asked == Handler(
+        name="check of paying", lane=Lane.IO_SHORT, timeout_s=2.0, max_running=3, retry=None, module=__name__
+    )
     assert Handler(name="plain").check_handler() is None
 
 
