@@ -11,10 +11,10 @@ class Assignment:
     """`claim_below`: None until the first record is read, or none stands there. `empty_until`: nothing came though this end is known.
     `flushing`: an offset, and the flush that it waits for. `unseen`: one that was committed, and that Kafka did not show when asked."""
 
-    __slots__ = ("claim_below", "empty_until", "epochs", "flushing", "place", "unseen", "window")
+    __slots__ = ("at_s", "claim_below", "empty_until", "epochs", "flushing", "place", "unseen", "window")
 
-    def __init__(self, place: RecordPlace) -> None:
-        self.place = place
+    def __init__(self, place: RecordPlace, at_s: float = 0.0) -> None:
+        self.place, self.at_s = place, at_s
         self.window = OffsetWindow()
         self.epochs = LeaderEpochs()
         self.claim_below: int | None = None

@@ -271,7 +271,9 @@ class LaneConsumer:
             if assignment.claim_below is None:
                 assignment.claim_below = self._claim_below(partition, offsets[0])
             stored_s = stored_at_s(group[0])
-            self._inlet.deliver(RawRecords(assignment.place, keys, values, offsets, assignment.claim_below, stored_s))
+            self._inlet.deliver(
+                RawRecords(assignment.place, keys, values, offsets, assignment.claim_below, stored_s, assignment.at_s)
+            )
             delivered += len(group)
         return delivered
 
@@ -289,7 +291,7 @@ class LaneConsumer:
     def _assign(self, partition: int) -> None:
         self._numbers += 1
         place = RecordPlace(self.lane, self.priority, self.topic, partition, self._numbers)
-        self._assignments[partition] = Assignment(place)
+        self._assignments[partition] = Assignment(place, time.monotonic())
 
     def _assigned(self, _consumer: Consumer, parts: list[TopicPartition]) -> None:
         self._has_joined = True

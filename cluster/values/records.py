@@ -29,7 +29,8 @@ class RecordPlace(NamedTuple):
 
 class RawRecords(NamedTuple):
     """Of one place, a column for each field. `claim_below`: records of a lower offset may have begun under a former owner. `stored_s`:
-    when the first was stored, by the monotonic clock of this machine; 0: it does not matter."""
+    when the first was stored, by the monotonic clock of this machine; 0: it does not matter. `assigned_s`: when this
+    node got the partition, by the same clock."""
 
     place: RecordPlace
     keys: Sequence[bytes | None]
@@ -37,6 +38,7 @@ class RawRecords(NamedTuple):
     offsets: Sequence[int]
     claim_below: int = 0
     stored_s: float = 0.0
+    assigned_s: float = 0.0
 
 
 PLACE_CHARACTERS_MAX = 30

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
 
 FIXED_SEEDS = range(250)
 CANCELLING_SEEDS = range(200)
-POISON_SEEDS = range(150)
+POISON_SEEDS = (*range(150), 633)  # the last: a suspect is released after its retry was stored and its node died
 FRESH_SEEDS = 100
 STEP_SEEDS = range(6)
 MUTANT_SEEDS = range(2000)  # most mutants need fewer than 50, the rarest some 700

@@ -50,6 +50,7 @@ from quorate.cluster.engine.life.instructions import (
     StoreRetry,
 )
 from quorate.cluster.engine.life.isolation import EXCLUSIVE_S
+from quorate.cluster.engine.life.run_rules import SUSPECTED
 from quorate.cluster.engine.life.task_life import Stray, TaskLife
 from quorate.cluster.engine.life.timers import HELD_OF_A_PARTITION_MAX
 from quorate.cluster.values.records import RecordPlace
@@ -358,10 +359,14 @@ def test_a_suspect_is_dead_when_its_node_died_in_isolation_unless_its_policy_all
 
 
 def test_a_suspect_is_not_blamed_for_a_claim_of_an_earlier_record_or_for_a_session_that_the_node_outlived() -> None:
-    assert Flow(suspect()).hear(claimed(ClaimKind.RECOVER, 4)) == [run(4)]
+    def unchanged(attempt: int) -> list[Instruction]:
+        return [StoreRetry(key=1, attempt=attempt, after_s=0.0, is_counted=False, error=SUSPECTED, deaths=2)]
+
+    assert Flow(suspect()).hear(claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
+    assert Flow(suspect()).hear(Revoked(place=PLACE), claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
     flow = Flow(suspect())
     flow.hear(claimed(ClaimKind.GO, 4), SessionOpened(session=SESSION + 1), ended(Ending.CANCELLED))
-    assert flow.hear(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == [run(5, session=SESSION + 1)]
+    assert flow.hear(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == unchanged(5)
 
 
 def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:

@@ -87,18 +87,20 @@ class RecordSorter:
         offsets: Sequence[int],
         claim_below: int = 0,
         stored_s: float = 0.0,
+        assigned_s: float = 0.0,
     ) -> list[Event | Arrived]:
-        """`claim_below`: records of a lower offset may have begun under a former owner of the partition."""
+        """`claim_below`: records of a lower offset may have begun under a former owner of the partition. If they
+        were stored after `assigned_s`, they are still claimed, as clocks may differ, but charged with no node death."""
         numbers, columns = decode_keys(keys), decode_columns(values)
         if numbers is not None and columns is not None:
-            return self._sorted(place, numbers, offsets, values, columns, None, claim_below, stored_s)  # type: ignore[arg-type]
+            return self._sorted(place, numbers, offsets, values, columns, None, claim_below, stored_s, assigned_s)  # type: ignore[arg-type]
         events: list[Event | Arrived] = []
         have_options = [value is not None and value.startswith(HEADS_BEFORE_OPTIONS) for value in values]
         if any(have_options) and not all(have_options):  # apart, or a few would make all others eight times as dear
             for chosen in (False, True):
                 some = [at for at, has_options in enumerate(have_options) if has_options is chosen]
                 some_raw = [keys[at] for at in some], [values[at] for at in some], [offsets[at] for at in some]
-                events += self.events(place, *some_raw, claim_below, stored_s)
+                events += self.events(place, *some_raw, claim_below, stored_s, assigned_s)
             return events
         good: list[tuple[int, int, bytes, tuple[str, str, bytes, int], Details]] = []
         for raw_key, value, offset in zip(keys, values, offsets, strict=True):
@@ -117,7 +119,7 @@ class RecordSorter:
             some_keys, some_offsets, some_values, rows, details = zip(*good, strict=True)
             some_columns = Columns(*zip(*rows, strict=True))
             events += self._sorted(
-                place, some_keys, some_offsets, some_values, some_columns, details, claim_below, stored_s
+                place, some_keys, some_offsets, some_values, some_columns, details, claim_below, stored_s, assigned_s
             )
         return events
 
@@ -136,6 +138,7 @@ class RecordSorter:
         details: Sequence[Details] | None,
         claim_below: int,
         stored_s: float,
+        assigned_s: float,
     ) -> list[Event | Arrived]:
         said = self._executed(keys)
         executed = {key for key, is_so in zip(keys, said, strict=True) if is_so} if any(said) else frozenset()
@@ -147,7 +150,9 @@ class RecordSorter:
                 one = slice(at, at + 1)
                 some = Columns(*(column[one] for column in columns))  # type: ignore[arg-type]
                 more = None if details is None else details[one]
-                apart += self._sorted(place, keys[one], offsets[one], values[one], some, more, claim_below, stored_s)
+                apart += self._sorted(
+                    place, keys[one], offsets[one], values[one], some, more, claim_below, stored_s, assigned_s
+                )
             return apart
         held, unwanted = self._claimed(), self._unwanted()
         terms_of = self._terms.terms_of(columns.handlers) if details is None else {}
@@ -195,7 +200,8 @@ class RecordSorter:
                 if offset < claim_below and not needs_claim(
                     terms, after=after, is_taken_over=False, is_marked=is_marked
                 ):
-                    deaths = 1  # the former owner may have died of its first run, which left no claim
+                    # The former owner may have died of its first run, which left no claim.
+                    deaths = int(stored_s <= assigned_s)
                 claimed.append(_new(Record, (task, after, place, offset, terms, value, deaths, retry_of)))
             else:
                 if key in unwanted:

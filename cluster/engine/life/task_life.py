@@ -59,7 +59,7 @@ from quorate.cluster.engine.life.events import (
     Unwanted,
 )
 from quorate.cluster.engine.life.instructions import Gathered, Instruction
-from quorate.cluster.engine.life.run_rules import RunRules
+from quorate.cluster.engine.life.run_rules import SUSPECTED, RunRules
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_store import TaskStore
@@ -259,6 +259,9 @@ class TaskLife:
                 elif isinstance(task.pending, Ended):
                     ended, task.pending, task.state = task.pending, None, State.RUNNING
                     self._rules.ended(task, ended)
+                elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
+                    # It is not to blame, but after a release the next owner could not tell that from a death.
+                    steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=task.record.deaths)
                 elif store.leaves(task) or not store.is_leased:
                     steps.release(task)
                 else:

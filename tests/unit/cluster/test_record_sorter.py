@@ -251,6 +251,9 @@ def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_dea
     held = encode_envelope(Envelope(handler="h", arguments=b"", options={"claimed": True}))
     _, claimed = world.sort((1, task("h")), (2, held), claim_below=2)
     assert [record.deaths for record in claimed] == [1, 0]
+    [after_takeover] = world.arrivals.events(PLACE, [encode_key(1)], [task("h")], [0], 1, stored_s=6.0, assigned_s=5.0)
+    assert isinstance(after_takeover, Arrived)
+    assert after_takeover.records[0].deaths == 0
 
 
 def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(world: World) -> None:

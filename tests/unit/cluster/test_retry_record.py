@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.life.retry_record import ATTEMPTS_KEPT_MAX, MORE_BYTES_MAX, Retrying, answered_of
+from quorate.cluster.engine.life.retry_record import ATTEMPTS_KEPT_MAX, MORE_BYTES_MAX, Retrying, answered_of, deaths_of
 from quorate.cluster.values.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
 from quorate.cluster.values.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.envelope import RECORD_BYTES_MAX, Envelope, decode_envelope, encode_envelope
@@ -153,3 +153,11 @@ def test_what_is_no_delayed_task_is_refused(value: bytes | None) -> None:
 
 def test_a_delayed_task_comes_back() -> None:
     assert decode_delayed(encode_delayed(Delayed(NOW_MS, "high", b"v"))) == Delayed(NOW_MS, "high", b"v")
+
+
+def test_a_suspect_keeps_its_node_deaths_until_a_run_ends_in_another_way() -> None:
+    desk, record = retrying(Retry()), Envelope(handler="h", arguments=b"")
+    forward = desk.retry(record, "low", attempt=2, after_s=0.0, rule=None, error="died", now_ms=NOW_MS, deaths=2)
+    suspect = decode_envelope(decode_delayed(forward.value).value)
+    assert deaths_of(suspect.options) == 2
+    assert deaths_of(again(desk, suspect, "ValueError", 3)[2].options) == 0
