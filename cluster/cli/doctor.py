@@ -27,7 +27,7 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
     nodes = client.nodes()
     if not nodes:
         raise Unavailable(
-            "no node answers: check the addresses; if a node does not start, run `quorate node --check` with its "
+            "no node is responding: check the addresses; if a node does not start, run `quorate node --check` with its "
             "settings"
         )
     machines = client.machines()

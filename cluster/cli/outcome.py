@@ -24,7 +24,7 @@ from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, Sett
 EXIT_FAILED = 1
 EXIT_REFUSED = 2
 EXIT_UNAVAILABLE = 3
-NO_NODE = "no node answers: check the addresses, or start a local cluster with `quorate up`"
+NO_NODE = "no node is responding: check the addresses, or start a local cluster with `quorate up`"
 
 
 def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) -> Any:

@@ -35,7 +35,7 @@ func FromEnvironment() ([]Setting, error) {
 	ca, certificate := os.Getenv("QUORATE_WORKERS_CA"), os.Getenv("QUORATE_WORKERS_CERTIFICATE")
 	if ca == "" {
 		if certificate != "" {
-			return nil, errors.New("QUORATE_WORKERS_CERTIFICATE is of no use without QUORATE_WORKERS_CA, by which the node is checked")
+			return nil, errors.New("QUORATE_WORKERS_CERTIFICATE also requires QUORATE_WORKERS_CA, which verifies the node")
 		}
 		return settings, nil
 	}
@@ -45,7 +45,7 @@ func FromEnvironment() ([]Setting, error) {
 	}
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
 	if !config.RootCAs.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s is no certificate in PEM form", ca)
+		return nil, fmt.Errorf("%s is not a PEM certificate", ca)
 	}
 	if certificate != "" {
 		pair, err := tls.LoadX509KeyPair(certificate, os.Getenv("QUORATE_WORKERS_KEY"))

@@ -88,7 +88,7 @@ func Argument[T any](task *Task, position int, name string) (T, error) {
 			return converted.Interface().(T), nil
 		}
 	}
-	return wanted, Final(fmt.Errorf("the argument %q is a %T, wanted is a %s", name, value, target))
+	return wanted, Final(fmt.Errorf("the argument %q is a %T, but the handler expects a %s", name, value, target))
 }
 
 func isNumber(t reflect.Type) bool { return t.Kind() >= reflect.Int && t.Kind() <= reflect.Float64 }

@@ -163,7 +163,7 @@ func decodeArguments(data []byte) ([]any, map[string]any, error) {
 	}
 	both, ok := value.([]any)
 	if !ok || len(both) != 2 {
-		return nil, nil, fmt.Errorf("the bytes are no arguments of a task")
+		return nil, nil, fmt.Errorf("the payload is not a valid encoding of task arguments")
 	}
 	positional, okList := both[0].([]any)
 	untyped, okMap := both[1].(map[any]any)
@@ -174,7 +174,7 @@ func decodeArguments(data []byte) ([]any, map[string]any, error) {
 		named[name] = value
 	}
 	if !okList || !okMap {
-		return nil, nil, fmt.Errorf("the bytes are no arguments of a task")
+		return nil, nil, fmt.Errorf("the payload is not a valid encoding of task arguments")
 	}
 	return positional, named, nil
 }

@@ -64,7 +64,7 @@ def test_the_jar_that_ships_is_what_maven_makes_of_its_source(built: Path) -> No
 
 def test_a_java_handler_uses_lucene_from_beside_its_jar(built: Path) -> None:
     if importlib.util.find_spec("jpype") is None:
-        pytest.skip("MISSING PART: no JPype1: pip install 'quorate[java]'")
+        pytest.skip("MISSING PART: no JPype1: pip install '.[java]'")
     desk = Desk(of_jars([str(built / "rank/target/rank.jar")]))
     try:
         texts = ["a cat", "my parcel is late", "parcels that are late, late, late", "late in the evening"]

@@ -17,7 +17,7 @@ HERE = Path(__file__).parent
 @functools.cache
 def java_source() -> Source:
     if importlib.util.find_spec("jpype") is None:
-        pytest.skip("MISSING PART: no JPype1, so no handlers in Java: pip install 'quorate[java]'")
+        pytest.skip("MISSING PART: no JPype1, so no handlers in Java: pip install '.[java]'")
     try:
         return compiled_java(HERE / "Contract.java")
     except CompilerMissing as missing:

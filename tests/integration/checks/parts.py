@@ -21,5 +21,5 @@ def missing(what: str) -> NoReturn:
 def driver(name: str) -> Any:
     """The module of a data base driver."""
     if importlib.util.find_spec(name) is None:
-        missing(f"no {name}: pip install 'quorate[dev]'")
+        missing(f"no {name}: pip install '.[dev]'")
     return importlib.import_module(name)

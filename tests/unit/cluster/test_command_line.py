@@ -79,7 +79,7 @@ def test_an_unknown_option_or_a_key_that_is_no_number_ends_with_2(arguments: lis
 def test_no_answering_node_ends_with_3() -> None:
     ended = CliRunner().invoke(app, ["nodes", "--api", free_addresses(1)[0]])
     assert ended.exit_code == 3
-    assert "no node answers" in ended.stderr
+    assert "no node is responding" in ended.stderr
 
 
 @pytest.mark.parametrize(

@@ -51,7 +51,7 @@ public final class Payload {
                 && both.get(1) instanceof Map<?, ?> named) {
             return new Arguments((List<Object>) positional, (Map<Object, Object>) named);
         }
-        throw new PayloadException("the bytes are no arguments of a task");
+        throw new PayloadException("the payload is not a valid encoding of task arguments");
     }
 
     /** {@code value} as this type, if that loses nothing. */
@@ -66,7 +66,7 @@ public final class Payload {
         if (converted == null) {
             String wanted = type.getSimpleName();
             throw new PayloadException("the argument '" + name + "' is a " + value.getClass().getSimpleName()
-                    + (value instanceof Number ? " (" + value + ")" : "") + ", wanted is a " + wanted);
+                    + (value instanceof Number ? " (" + value + ")" : "") + ", but the handler expects a " + wanted);
         }
         return type.cast(converted);
     }

@@ -75,7 +75,7 @@ final class PayloadReader {
             case 0xdd -> list(size32(), depth);
             case 0xde -> map(size16(), depth);
             case 0xdf -> map(size32(), depth);
-            default -> throw new PayloadException("no value begins with the byte " + code);
+            default -> throw new PayloadException("invalid msgpack type byte " + code);
         };
     }
 

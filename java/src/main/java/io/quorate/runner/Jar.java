@@ -110,9 +110,9 @@ public final class Jar {
             throw new IllegalArgumentException(kind.getName() + " needs a constructor without parameters", error);
         } catch (InvocationTargetException error) {
             throw new IllegalArgumentException(
-                    kind.getName() + " cannot be made: " + error.getCause(), error.getCause());
+                    kind.getName() + " cannot be instantiated: " + error.getCause(), error.getCause());
         } catch (ReflectiveOperationException | RuntimeException error) {
-            throw new IllegalArgumentException(kind.getName() + " cannot be made: " + error, error);
+            throw new IllegalArgumentException(kind.getName() + " cannot be instantiated: " + error, error);
         }
     }
 
