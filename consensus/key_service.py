@@ -268,7 +268,7 @@ class KeyService(KeyCalls, KeyReads):
         """Remove a voting member from the group. Removing a node that is not a member does nothing.
 
         Args:
-            node: The member's address. The node may be down; if it is running, stop it afterwards.
+            node: The member's address. The node may be down; if it is running, stop it afterward.
             timeout_s: Deadline in seconds.
 
         Returns:

@@ -91,7 +91,7 @@ class Administration(ABC):
         """Remove a voting member from the Raft group. The call is safe to repeat.
 
         Args:
-            node: The member's peer address. The node may be down; if it is running, stop it afterwards.
+            node: The member's peer address. The node may be down; if it is running, stop it afterward.
             timeout_s: Deadline in seconds. The default is the client's.
 
         Returns:

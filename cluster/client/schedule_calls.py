@@ -129,7 +129,7 @@ class ScheduleCalls(_Calls[Handle]):
         - `misfire`: How to handle fire times that were missed by more than a minute: run the latest (`"once"`, the
           default), run none (`"skip"`), or run each, up to the latest 1,000 (`"all"`).
         - `overlap`: What to do if the previous task has not finished: run concurrently (`"allow"`, the default), skip
-          the firing (`"skip"`), or run afterwards (`"queue"`).
+          the firing (`"skip"`), or run afterward (`"queue"`).
         - `jitter_s`: Delay each firing by a pseudorandom time of up to this many seconds.
         - `expires_s`: Do not start a task later than this many seconds after it was due.
         - `time_argument`: Pass the fire time to the handler as a keyword argument with this name.

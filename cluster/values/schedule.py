@@ -38,9 +38,25 @@ class Overlap(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """`arguments` as in `NewTask`. When: one of `cron` (five fields, read in `zone`), `every_ms` (from when it was added), `at_ms` (once).
-    `zone`: an IANA name. `time_argument`: the name under which the handler is given the fire time, "": not at all. `jitter_ms`: each firing
-    is late by a part of it, the same on every node. `expires_ms`: no run begins so long after it was due; 0: no matter how late."""
+    """The definition of a schedule. Exactly one of `cron`, `every_ms` and `at_ms` is set.
+
+    Attributes:
+        name: The schedule's unique name.
+        handler: The handler's name.
+        arguments: The encoded arguments, as in `NewTask`.
+        cron: A cron expression, evaluated in `zone`.
+        every_ms: An interval, counted from when the schedule was added.
+        at_ms: A single fire time, in milliseconds since the Unix epoch.
+        zone: An IANA time zone name.
+        kind: The `kind` option of each task.
+        priority: The `priority` option of each task.
+        guarantee: The `guarantee` option of each task, or empty for the handler's guarantee.
+        misfire: The policy for missed firings: `"once"`, `"skip"` or `"all"`.
+        overlap: The policy while the previous task is unfinished: `"allow"`, `"skip"` or `"queue"`.
+        jitter_ms: The maximum delay that is added to each firing. Every node computes the same delay.
+        time_argument: The keyword argument in which the handler receives the fire time, or empty for none.
+        expires_ms: How long after its due time a task may still start. 0 means no expiry.
+    """
 
     name: str
     handler: str

@@ -27,7 +27,10 @@ YEAR_S = 366 * 86_400.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSettings:
-    """Addresses are "host:port". A setting that all nodes must share says so."""
+    """The configuration of a `Node`. Addresses have the form `host:port`.
+
+    Each field is the setting of `quorate node` with the same name; see docs/reference/settings.md.
+    """
 
     listen: str = field(
         metadata=about(
@@ -162,7 +165,8 @@ class NodeSettings:
         default="always",
         metadata=about(
             "When the Raft log is flushed to disk. always: before a change counts as committed. interval: "
-            "faster, but a power failure can lose the last 0.2 s of changes, including task completions.",
+            "faster, but a power failure can lose the last 0.2 s of changes, including task completions. "
+            "Must be the same on all nodes.",
             one_of=("always", "interval"),
         ),
     )
@@ -181,8 +185,7 @@ class NodeSettings:
     history_mb: int = field(
         default=256,
         metadata=about(
-            "Megabytes of Kafka storage for the history of recent runs (a few bytes per task). 0: no history. "
-            "Must be the same on all nodes.",
+            "Megabytes of Kafka storage for the history of recent runs. 0: no history. Must be the same on all nodes.",
             between=(0, 1_000_000),
         ),
     )
@@ -204,7 +207,7 @@ class NodeSettings:
     insecure: bool = field(
         default=False,
         metadata=about(
-            "Allow unencrypted, unauthenticated connections between nodes on addresses other than loopback."
+            "Allow connections between nodes, and from remote workers, without TLS on addresses other than loopback."
         ),
     )
     entry_points: tuple[str, ...] = field(
@@ -245,7 +248,14 @@ class NodeSettings:
     )
 
     def checked(self) -> NodeSettings:
-        """With the defaults that follow from other settings. Raises `SettingsError` naming the setting that is wrong."""
+        """Validate the settings and read the Kafka property files.
+
+        Returns:
+            A copy in which the defaults that depend on other settings, such as `api` and `name`, are filled in.
+
+        Raises:
+            SettingsError: A setting is invalid or conflicts with another. The message names it.
+        """
         access = kafka_access(self.kafka, self.kafka_config, self.kafka_properties)
         settings = replace(
             self, kafka=access.addresses, kafka_config=None, kafka_properties=dict(access.properties)
@@ -262,12 +272,19 @@ class NodeSettings:
         return settings
 
     def bound(self, address: str) -> str:
-        """Where this node listens when others call it by `address`."""
+        """Return the local address on which this node listens for an advertised address, according to `bind`.
+
+        Args:
+            address: The advertised `host:port`.
+        """
         return bound_address(self.bind, address)
 
     @property
     def submits_at(self) -> tuple[str, int] | None:
-        """Where the submit port listens, and its number for clients, 0: the same. None: there is none."""
+        """The submit port's local address and advertised port number, or `None` if the submit port is disabled.
+
+        The number 0 means that the node chooses a free port and advertises that one.
+        """
         if self.submit_port < 0:
             return None
         called = f"{self.api.rpartition(':')[0]}:{self.submit_port}"
@@ -278,7 +295,7 @@ class NodeSettings:
 
     @property
     def kafka_access(self) -> KafkaAccess:
-        """Of checked settings."""
+        """The Kafka addresses and client properties. Read this from the result of `checked`."""
         return KafkaAccess.with_properties(self.kafka, self.kafka_properties)
 
     def _contradictions(self) -> Sequence[tuple[object, str]]:

@@ -22,7 +22,7 @@ class TaskState(enum.Enum):
     """The state of a task. Any node can report it. `DONE`, `DEAD`, `CANCELLED` and `EXPIRED` are final.
 
     Attributes:
-        UNKNOWN: The key was never issued.
+        UNKNOWN: The key was never issued, or the task's outcome was lost with the ledger.
         DELAYED: The task is not due yet.
         WAITING: The task is queued, or the key was issued but never submitted. A running task can also appear as
             waiting until its node has reported it.
@@ -30,7 +30,7 @@ class TaskState(enum.Enum):
         RETRYING: An attempt failed, and the next one has not started.
         IN_DOUBT: The check could not determine whether the task's effect happened. An operator must decide.
         DONE: The task succeeded.
-        DEAD: The task failed permanently and is in the dead-letter queue.
+        DEAD: The task failed permanently or was abandoned, and is in the dead-letter queue.
         CANCELLED: The task was cancelled or purged.
         EXPIRED: The task did not start before its expiry time.
     """

@@ -21,7 +21,7 @@ class LaneView:
         running: Tasks that are running.
         slots: The number of tasks that can run concurrently.
         room: How many more tasks the lane would accept now.
-        backlog_s: The estimated seconds needed to run the queued tasks, using all slots.
+        backlog_s: The estimated total run time of the queued tasks in seconds, not divided by the number of slots.
         mean_s: The mean run time of a task.
         median_wait_s: The median time that tasks waited before starting.
         waiting: Tasks in this node's partitions that have not started.
