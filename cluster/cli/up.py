@@ -107,7 +107,7 @@ def up(
         cluster.leave()
         with Client(",".join(node["api"] for node in description["nodes"])) as client:
             for line in ledger_loss(client.nodes()):
-                typer.echo(line, err=True)
+                echo(line, err=True)
         if json_output:
             print_json(description)
             return

@@ -46,7 +46,7 @@ def test_nothing_is_committed_past_an_open_record(gaps: list[int], sizes: list[i
 def test_offsets_of_one_assignment_that_do_not_rise_are_an_error_and_none_is_taken(again: list[int]) -> None:
     window = OffsetWindow()
     window.deliver([3, 5])
-    with pytest.raises(ValueError, match=r"delivered again|do not rise"):
+    with pytest.raises(ValueError, match=r"delivered again|not in increasing order"):
         window.deliver(again)
     assert len(window) == 2
     window.deliver([6])

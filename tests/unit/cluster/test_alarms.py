@@ -93,7 +93,7 @@ def test_a_lane_stalls_when_work_waits_nothing_runs_and_nothing_is_paused() -> N
 def test_who_is_away_is_named_and_the_last_majority_too() -> None:
     knows = replace(NODE, peers=(PeerView(name="n3", peer="n3:7000", api="", connected=False),))
     found = texts(said(knows, NODE, "n3"), [], None)
-    assert found[0].startswith("n3: it does not answer")
+    assert found[0].startswith("n3: the node is not responding")
     assert found[1] == "If one more node fails, the cluster loses its quorum."
 
 

@@ -54,4 +54,4 @@ def test_strange_words_are_no_news(strange: bytes) -> None:
 
 
 def test_a_newer_node_may_tell_more() -> None:
-    assert decode_news(b'{"name": "a", "moon": "full"}') == NodeNews(name="a")
+    assert decode_news(b'{"name": "a", "zones": true, "moon": "full"}') == NodeNews(name="a")
