@@ -230,7 +230,7 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
     from quorate.cluster.web.page_access import PageAccess
     from quorate.cluster.web.web_server import WebServer
     from quorate.consensus import TlsFiles
-    from quorate.executor.remote_workers.access import is_loopback
+    from quorate.executor.loopback import is_loopback
 
     is_local = is_loopback(settings.probes)
     if not (is_local or guard.callers):

@@ -25,7 +25,7 @@ from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encod
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor.remote_workers.access import is_loopback
+from quorate.executor.loopback import is_loopback
 
 IDENTITY = "cluster:identity"  # the value whose binding holds it
 LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes

@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 from quorate.executor.errors import ExecutorError
-from quorate.executor.remote_workers.access import is_loopback
+from quorate.executor.loopback import is_loopback
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
 from quorate.executor.text_files import UnreadableFile, read_text_file
 

@@ -7,7 +7,6 @@ says which workers may join. Without certificates everything is readable on its 
 from __future__ import annotations
 
 import hmac
-import ipaddress
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -149,15 +148,6 @@ def read_token(file: Path | None) -> str | None:
             "generate one with `openssl rand -hex 32`"
         )
     return token
-
-
-def is_loopback(address: str) -> bool:
-    """Whether only this machine can reach "host:port"."""
-    host = address.rpartition(":")[0].strip("[]")
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _read(path: Path) -> bytes:

@@ -15,9 +15,10 @@ from typing import NoReturn
 import grpc
 
 from quorate.executor.errors import ExecutorError, HandlerError
+from quorate.executor.loopback import is_loopback
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers import workers_pb2_grpc
-from quorate.executor.remote_workers.access import Access, is_loopback
+from quorate.executor.remote_workers.access import Access
 from quorate.executor.remote_workers.remote_workers import OwnerThreadPortal
 from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.remote_workers.worker_stream import WorkerStream

@@ -25,9 +25,10 @@ import grpc
 from quorate.executor import gauges
 from quorate.executor.errors import ExecutorError, ExecutorStopped
 from quorate.executor.executor import Executor
+from quorate.executor.loopback import is_loopback
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers import workers_pb2_grpc
-from quorate.executor.remote_workers.access import Access, is_loopback
+from quorate.executor.remote_workers.access import Access
 from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
 from quorate.executor.task import LogForm, Outcome, Progress

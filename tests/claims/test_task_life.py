@@ -233,7 +233,9 @@ def test_what_never_began_because_its_handler_is_missing_is_released_and_parked(
     flow = Flow(record(terms=MOST))
     flow.hear(claimed(ClaimKind.GO))
     assert flow.hear(ended(Ending.MISSING)) == [Release(pairs=[(1, 1)])]
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [StoreCopy(key=1, why="it cannot run here now")]
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [
+        StoreCopy(key=1, why="it cannot run here now", released=1)
+    ]
     assert flow.hear(Kept(keys=[1])) == [Complete(place=PLACE, offsets=[10])]
 
 
@@ -348,6 +350,23 @@ def test_a_task_runs_again_after_one_node_death_and_becomes_a_suspect_after_two(
     [retry] = Flow(record(terms=LEAST)._replace(deaths=deaths)).hear(claimed(ClaimKind.RECOVER, attempt))
     assert isinstance(retry, StoreRetry)
     assert (retry.deaths, retry.is_counted) == (2, False)
+
+
+def test_attempts_that_were_released_and_parked_are_not_node_deaths() -> None:
+    flow = Flow(record(terms=LEAST))
+    flow.hear(claimed(ClaimKind.GO, 3), ended(Ending.MISSING))
+    [copy] = flow.hear(ReleaseAnswered(keys=[1], owns=[True]))
+    after_one_death = Flow(record(terms=LEAST)._replace(released=copy.released))
+    assert after_one_death.hear(claimed(ClaimKind.RECOVER, 5)) == [run(5)]
+
+
+@pytest.mark.parametrize("ending", [Ending.MISSING, Ending.RETURNED])
+def test_a_recovered_task_that_cannot_start_keeps_its_count_of_one_death(ending: Ending) -> None:
+    flow = Flow(record(terms=LEAST))
+    flow.hear(claimed(ClaimKind.RECOVER, 2))
+    [retry] = flow.hear(ended(ending))
+    assert isinstance(retry, StoreRetry)
+    assert (retry.deaths, retry.is_counted) == (1, False)
 
 
 def test_a_suspect_is_dead_when_its_node_died_in_isolation_unless_its_policy_allows_more() -> None:

@@ -10,13 +10,17 @@ from pathlib import Path
 from quorate import handler
 
 
-@handler(retry=None)
+@handler(lane="cpu-short")
+def nothing() -> None: ...
+
+
+@handler(lane="cpu-short", retry=None)
 def innocent(folder: str, number: int) -> None:
     time.sleep(0.1)
     (Path(folder) / f"done-{number}").touch()
 
 
-@handler
+@handler(lane="cpu-short")
 def kills_its_node(folder: str) -> None:
     while not (Path(folder) / "submitted").exists():  # the submit must get its answer
         time.sleep(0.01)

@@ -42,7 +42,7 @@ for _ in range(3):
                 acknowledged = index
             except DiskFull as error:
                 full += 1
-                assert "make room" in str(error), error
+                assert "free some disk space" in str(error), error
                 break
     assert journal.synced_index == acknowledged
     seen = start()  # as after a kill: what was acknowledged is there

@@ -36,7 +36,7 @@ def test_nobody_can_say_of_a_living_node_that_its_session_is_over(
             assert other.session
             for node, session, why in (
                 (one.peer, one.session, "is still connected"),
-                (one.peer, other.session, f"of {other.peer}"),
+                (one.peer, other.session, f"belongs to {other.peer}"),
             ):
                 with pytest.raises(Refused, match=why):
                     client.session_ended(node, session)

@@ -28,6 +28,8 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
     (tmp_path / "pid").write_text(str(node["pid"]))
     try:
         with Client(node["api"], timeout_s=60) as client:
+            # A partition's first records are claimed, and their first death may be counted twice (life-of-a-task.md).
+            client.submit_many("nothing", [()] * 1000).wait(60)
             others = client.submit_many("innocent", [(str(tmp_path), number) for number in range(INNOCENT)])
             poison = client.submit("kills_its_node", str(tmp_path)).key
             (tmp_path / "submitted").touch()

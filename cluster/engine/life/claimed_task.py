@@ -39,7 +39,8 @@ class Terms:
 class Record(NamedTuple):
     """A record as it was read. `task`: what a run of it is made of, its attempt still open. `after`: the attempt whose failure produced it,
     0 at first. `deaths`: node deaths that it may have caused before this record was claimed. `value`: its bytes, for copies.
-    `retry_of`: the dead key that an operator lets it do anew."""
+    `retry_of`: the dead key that an operator lets it do anew. `released`: the attempt that was released before this copy was
+    parked, so that no attempt up to it is mistaken for a death."""
 
     task: Task
     after: int
@@ -49,6 +50,7 @@ class Record(NamedTuple):
     value: bytes = b""
     deaths: int = 0
     retry_of: int = 0
+    released: int = 0
 
     @property
     def is_suspect(self) -> bool:
@@ -129,7 +131,8 @@ class ClaimedTask:
     @property
     def lost_attempts(self) -> int:
         """Return how many claims of this record ended with the session of another process."""
-        return max(0, self.attempt - self.record.after - self.claims) if self.is_recovered else 0
+        known = max(self.record.after, self.record.released)
+        return max(0, self.attempt - known - self.claims) if self.is_recovered else 0
 
     @property
     def may_have_run(self) -> bool:

@@ -94,10 +94,11 @@ class StoreDead:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreCopy:
     """-> `Kept`, after all replicas acknowledged it: it stands in for the record. Duty: to `.parked`, with `why`; its envelope marks it, so
-    that it is claimed wherever it comes up again (`needs_claim`, `is_marked`)."""
+    that it is claimed wherever it comes up again (`needs_claim`, `is_marked`). `released`: if not 0, the copy's `Record.released`."""
 
     key: int
     why: str
+    released: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from typing import Any
 from quorate.cluster.engine.life.claimed_task import Record, Terms, needs_claim
 from quorate.cluster.engine.life.events import Arrived
 from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered, Drop, Event, Forward, Undecodable, Way
-from quorate.cluster.engine.life.retry_record import FAILURES, answered_of, deaths_of, to_be_claimed
+from quorate.cluster.engine.life.retry_record import FAILURES, answered_of, deaths_of, released_of, to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory, QueuePartition
 from quorate.cluster.engine.tables.operator_rules import OperatorRules, Verdict
@@ -196,13 +196,15 @@ class RecordSorter:
                 task = _new(
                     Task, (key, key, 0, handler, arguments, kind, level, 0, expires, stored_s, answered, trace, meta)
                 )
-                deaths, retry_of = (deaths_of(options), _dead_key(options)) if options else (0, 0)
+                deaths, retry_of, released = (
+                    (deaths_of(options), _dead_key(options), released_of(options)) if options else (0, 0, 0)
+                )
                 if offset < claim_below and not needs_claim(
                     terms, after=after, is_taken_over=False, is_marked=is_marked
                 ):
                     # The former owner may have died of its first run, which left no claim.
                     deaths = int(stored_s <= assigned_s)
-                claimed.append(_new(Record, (task, after, place, offset, terms, value, deaths, retry_of)))
+                claimed.append(_new(Record, (task, after, place, offset, terms, value, deaths, retry_of, released)))
             else:
                 if key in unwanted:
                     ways[key] = Drop()
@@ -346,7 +348,7 @@ def _records(
     rows = zip(keys, keys, no, handlers, arguments, kinds, *fixed, strict=False)
     tasks = map(_new, repeat(Task), rows)
     terms = map(terms_of.__getitem__, handlers)
-    return list(map(_new, repeat(Record), zip(tasks, no, repeat(place), offsets, terms, values, no, no)))
+    return list(map(_new, repeat(Record), zip(tasks, no, repeat(place), offsets, terms, values, no, no, no)))
 
 
 def _dead_key(options: Mapping[str, Any]) -> int:

@@ -25,6 +25,7 @@ HISTORY = "history"  # options of an envelope: [attempt, at_ms, node, error] eac
 FAILURES = "failures"  # rule -> how many attempts failed under it
 UNCOUNTED = "uncounted"  # attempts whose end is unknown
 NODE_DEATHS = "node_deaths"  # of a task that is suspected of killing its node
+RELEASED = "released"  # of a parked copy: the attempt that was released without having run
 PROMISED = "promised"  # the guarantee under which they ran
 ATTEMPTS_KEPT_MAX = 20  # the first and the newest; FAILURES counts all
 ERROR_BYTES_MAX = 500  # in a history; a dead record has the last one in full
@@ -34,10 +35,12 @@ MORE_BYTES_MAX = 32_000  # what history and counts may add to a record, so that 
 UNKNOWN = Retry()
 
 
-def to_be_claimed(value: bytes) -> bytes:
+def to_be_claimed(value: bytes, *, released: int = 0) -> bytes:
     """A copy of this record: its reader asks the ledger before it runs, as it may have begun elsewhere."""
     envelope = decode_envelope(value)
-    marked = replace(envelope, options={**envelope.options, CLAIMED: True})
+    marked = replace(
+        envelope, options={**envelope.options, CLAIMED: True, **({RELEASED: released} if released else {})}
+    )
     return encode_envelope(marked, more_bytes=MORE_BYTES_MAX)
 
 
@@ -137,6 +140,11 @@ def answered_of(options: Mapping[str, Any]) -> int:
 
 def uncounted_of(options: Mapping[str, Any]) -> int:
     found = options.get(UNCOUNTED, 0)
+    return found if type(found) is int and found > 0 else 0
+
+
+def released_of(options: Mapping[str, Any]) -> int:
+    found = options.get(RELEASED, 0)
     return found if type(found) is int and found > 0 else 0
 
 

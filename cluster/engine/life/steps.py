@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.cluster.engine.life.claimed_task import ClaimedTask, Record, State
+from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, Record, State
 from quorate.cluster.engine.life.instructions import Doubt, Gathered, StoreCopy, StoreDead, StoreRetry
 from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.cluster.engine.life.timers import HELD_FOR_S, HELD_OF_A_PARTITION_MAX, held_again_s
@@ -45,6 +45,13 @@ class Steps:
 
     def release(self, task: ClaimedTask) -> None:
         """Only of what has not begun under this attempt."""
+        if task.lost_attempts and not task.record.is_suspect and task.session == self._store.session:
+            # The next claim of a released recovery is a recovery again, and would be mistaken for one more node death.
+            deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
+            self.store_retry(
+                task, 0.0, "its node died, and the node that recovered it could not start it", rule=None, deaths=deaths
+            )
+            return
         task.state = State.RELEASING
         self.out.releases.append((task.key, task.attempt))
 
@@ -142,9 +149,9 @@ class Steps:
             )
         )
 
-    def park(self, task: ClaimedTask, why: str) -> None:
+    def park(self, task: ClaimedTask, why: str, *, released: int = 0) -> None:
         task.state = State.STORING_COPY
-        self.out.single.append(StoreCopy(key=task.key, why=why))
+        self.out.single.append(StoreCopy(key=task.key, why=why, released=released))
 
     def hold(self, task: ClaimedTask) -> None:
         """Another session has it: asked again later, or parked."""

@@ -348,7 +348,7 @@ class TaskLife:
     def _released(self, task: ClaimedTask, _: None) -> None:
         is_missing, task.is_missing = task.is_missing, False
         if is_missing and not self._store.leaves(task):
-            self._steps.park(task, "it cannot run here now")
+            self._steps.park(task, "it cannot run here now", released=task.attempt)
         else:
             self._steps.claim_again(task)
 

@@ -309,7 +309,7 @@ class ClaimedTasks:
             case StoreCopy():
                 self.counters["parked"] += 1
                 topic = parked_topic(self._prefix)
-                value = encode_parked(record.place.topic, to_be_claimed(record.value))
+                value = encode_parked(record.place.topic, to_be_claimed(record.value, released=instruction.released))
             case _:
                 assert_never(instruction)
         self._to_kafka.store(instruction, topic, [(encode_key(instruction.key), value)])

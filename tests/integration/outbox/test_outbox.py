@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import socket
 import sqlite3
 import subprocess
@@ -67,8 +68,8 @@ def test_what_is_committed_while_no_node_answers_is_submitted_later_under_one_ke
     with outbox.relay(store.connect), outbox.relay(store.connect):  # two at once
         store.await_shipped(range(30))
     told = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
-    assert [line.partition(":")[2].strip().partition(",")[0] for line in told] == [
-        "tasks are written without a key",
+    assert [re.split("[,;]", line.partition(":")[2].strip())[0] for line in told] == [
+        "cannot reserve keys",
         "tasks are waiting for the cluster",
     ]
 

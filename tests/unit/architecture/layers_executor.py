@@ -7,7 +7,7 @@ from __future__ import annotations
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     # Values: tasks and their outcomes, errors, what a handler gets as its context.
-    ("executor/histogram.py", "executor/traces.py"),
+    ("executor/histogram.py", "executor/loopback.py", "executor/traces.py"),
     (
         "executor/task.py",
         "executor/errors.py",
