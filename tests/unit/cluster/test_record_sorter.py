@@ -10,6 +10,7 @@ from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import Arrived
 from quorate.cluster.engine.life.fast_path_events import Bury, Delivered, Drop, Forward, Undecodable, Way
 from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.retry_record import to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
@@ -245,6 +246,11 @@ def test_retries_and_copies_of_held_records_are_claimed_with_what_their_options_
     short, claimed = world.sort((1, task("h")), (2, again), (3, held))
     assert short == [1]
     assert [(record.after, record.deaths) for record in claimed] == [(4, 2), (0, 0)]
+
+
+def test_a_parked_copy_is_read_with_the_attempt_that_was_released(world: World) -> None:
+    _, [copy] = world.sort((1, to_be_claimed(task("h"), released=3)))
+    assert copy.released == 3
 
 
 def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_death(world: World) -> None:
