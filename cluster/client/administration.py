@@ -455,7 +455,7 @@ class Administration(ABC):
     def _pages(
         self, ask: Callable[[Cursor], Steps[Page]], first: Cursor, following: Callable[[Page], Cursor]
     ) -> Iterator[Page]:
-        """Until the `following` cursor is empty."""
+        """Yield pages, starting at `first`, until `following` returns an empty cursor."""
         cursor = first
         while True:
             page = self._run(ask(cursor))

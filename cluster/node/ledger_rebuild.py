@@ -39,7 +39,10 @@ _log = logging.getLogger(__name__)
 
 
 class LedgerRebuild:
-    """For one thread. Raises `Unavailable`, `ConsensusError` or `TimeoutError`; the caller then starts again."""
+    """Rebuilds the ledger from Kafka. It is not thread-safe.
+
+    Its methods raise `Unavailable`, `ConsensusError` or `TimeoutError`, after which the caller starts again.
+    """
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
         self._kafka, self._prefix, self._keys = kafka, prefix, keys

@@ -35,8 +35,11 @@ def look_around(
     timeout_s: float = ASK_S,
     is_running: bool = False,
 ) -> MachineView:
-    """`nodes`: so many does the group have. `sources`: of handlers that cannot be used. Unless the node
-    `is_running`, this also checks whether the topics belong to another cluster."""
+    """Describe this node's machine and its access to Kafka, for `quorate doctor` and `quorate node --check`.
+
+    `nodes` is the number of nodes in the cluster, and `sources` describes the handler sources that cannot be used. Unless the node
+    `is_running`, this also checks whether the topics belong to another cluster.
+    """
     disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
     machine, process = psutil.virtual_memory(), psutil.Process()
     limits = [(machine.total - machine.available, machine.total), *groups.memory()]

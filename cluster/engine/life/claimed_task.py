@@ -37,10 +37,16 @@ class Terms:
 
 
 class Record(NamedTuple):
-    """A record as it was read. `task`: what a run of it is made of, its attempt still open. `after`: the attempt whose failure produced it,
-    0 at first. `deaths`: node deaths that it may have caused before this record was claimed. `value`: its bytes, for copies.
-    `retry_of`: the dead key that an operator lets it do anew. `released`: the attempt that was released before this copy was
-    parked, so that no attempt up to it is mistaken for a death."""
+    """A task record as it was read from Kafka.
+
+    Attributes:
+        task: The run to start, without its attempt number.
+        after: The failed attempt that produced this record, or 0 for the first record.
+        value: The record's bytes, from which copies are made.
+        deaths: Node deaths that the task may have caused before this record was claimed.
+        retry_of: The key of the dead task that an operator retried as this one, or 0.
+        released: The attempt that was released before this copy was parked. Attempts up to it are not counted as deaths.
+    """
 
     task: Task
     after: int

@@ -89,8 +89,11 @@ class RecordSorter:
         stored_s: float = 0.0,
         assigned_s: float = 0.0,
     ) -> list[Event | Arrived]:
-        """`claim_below`: records of a lower offset may have begun under a former owner of the partition. If they
-        were stored after `assigned_s`, they are still claimed, as clocks may differ, but charged with no node death."""
+        """Turn a batch of records from one partition into events.
+
+        Records below the offset `claim_below` are claimed, because the partition's previous owner may have started them. Those stored
+        after `assigned_s` are claimed too, because clocks may differ, but are not charged with a node death.
+        """
         numbers, columns = decode_keys(keys), decode_columns(values)
         if numbers is not None and columns is not None:
             return self._sorted(place, numbers, offsets, values, columns, None, claim_below, stored_s, assigned_s)  # type: ignore[arg-type]
