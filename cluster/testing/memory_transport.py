@@ -151,7 +151,7 @@ class MemoryTransports:
                 answer = getattr(self._servicer, method)(request, _Call(timeout_s))
             except _Ended as ended:
                 raise error_of(ADDRESS, ended) from None
-            return answer, self._cluster.tasks.take_due() if self.runs.at_once else []
+            return answer, self.runs.take_due()
 
 
 def _unheard(keys: Sequence[int]) -> None:

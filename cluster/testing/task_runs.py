@@ -53,16 +53,27 @@ class TaskRuns:
     def __init__(self, cluster: MemoryCluster, clock: MemoryClock, lock: RLock, *, at_once: bool) -> None:
         self._cluster, self._clock, self._lock = cluster, clock, lock
         self.at_once = at_once
+        self._starting: set[int] = set()  # taken from the queue by a caller that is about to run them
+
+    def take_due(self) -> list[int]:
+        """Return the keys to pass to `submitted`. Until they start, other threads wait for them as for running tasks."""
+        with self._lock:
+            keys = self._cluster.tasks.take_due() if self.at_once else []
+            if _present() is None:
+                self._starting.update(keys)
+            return keys
 
     def submitted(self, keys: Sequence[int]) -> Steps[None]:
-        """These are due."""
+        """Run the keys from `take_due`. Inside a handler they run after it."""
         inside = _present()
-        if not self.at_once:
-            return
         if inside is not None:
             inside.later.extend(keys)
-        else:
+            return
+        try:
             yield from self._run_each(keys)
+        finally:
+            with self._lock:
+                self._starting.difference_update(keys)
 
     def asked(self, keys: Sequence[int]) -> Steps[None]:
         """A handler wants to know of these: they may be what it has submitted."""
@@ -142,7 +153,8 @@ class TaskRuns:
         """Another thread or coroutine runs something."""
         inside = _present()
         with self._lock:
-            return bool(self._cluster.tasks.running() - (inside.running if inside is not None else set()))
+            busy = self._cluster.tasks.running() | self._starting
+            return bool(busy if inside is None else busy.difference(inside.running, inside.later))
 
     def _run_each(self, keys: Sequence[int], *, early: bool = False) -> Steps[None]:
         inside = _present()
@@ -164,6 +176,7 @@ class TaskRuns:
         tasks = self._cluster.tasks
         while True:
             with self._lock:
+                self._starting.discard(key)
                 if not tasks.is_runnable(key, early=early):
                     return
                 handler, task = tasks.handler_of(key), tasks.begin(key)

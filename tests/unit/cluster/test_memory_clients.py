@@ -25,6 +25,7 @@ from quorate import (
     WaitTimeout,
     handler,
 )
+from quorate.cluster.testing.task_runs import LOOK_S, drive
 from quorate.testing import AsyncMemoryClient, MemoryClient, SubmittedTask, in_memory
 
 pytestmark = pytest.mark.unit
@@ -242,6 +243,20 @@ def test_threads_of_a_program_do_not_wait_for_each_other(at_once: MemoryClient) 
         waiting = pool.submit(app.result, at_once.submitted[2].key)  # another thread runs it
         meeting.wait(WITHIN_S)
         assert waiting.result(WITHIN_S) is None
+
+
+def test_a_task_that_another_thread_is_about_to_start_is_waited_for(recorded: MemoryClient) -> None:
+    handle, runs = recorded.submit("memory_meets", 1), recorded.cluster.runs
+    recorded.at_once = True
+    taken = runs.take_due()  # as by a submit in another thread
+    waiting = runs.awaited([handle.key], WITHIN_S)
+    assert next(waiting, None) == LOOK_S
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(drive, runs.submitted(taken))
+        meeting.wait(WITHIN_S)
+        running.result(WITHIN_S)
+    assert list(waiting) == []
+    assert handle.status().state is TaskState.DONE
 
 
 def test_a_handler_that_fails_leaves_its_reason_in_the_log(
