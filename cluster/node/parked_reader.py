@@ -182,7 +182,7 @@ class ParkedReader:
                 case Step.KEEP:
                     self._names[number].keep(record.handler, offset)
                     if record.is_copy:
-                        self._keep_copy(number, partition, offset, record)
+                        self._keep_copy(number, offset, record)
                 case Step.SKIP:
                     pass
         if chosen and not self._carried_out([record for _, record in chosen], rules):
@@ -198,14 +198,17 @@ class ParkedReader:
             partition.begins_at(self._low(number))
             self._seek(number, partition)
 
-    def _keep_copy(self, number: int, partition: ParkedPartition, offset: int, record: ParkedTask) -> None:
+    def _keep_copy(self, number: int, offset: int, record: ParkedTask) -> None:
         now = time.monotonic()
         if not self._copies.has_room:
             self._overfull_at = self._overfull_at or now + OVERFULL_S
             return
         superseded = self._copies.add((number, offset), record, now)
-        if superseded is not None and partition.complete(superseded[1]):
-            self._commit(number, partition.first)
+        if superseded is None:
+            return
+        old_number, old_offset = superseded  # two copies of one key can be in different partitions
+        if self._partitions[old_number].complete(old_offset):
+            self._commit(old_number, self._partitions[old_number].first)
 
     def _look_at_copies(self, rules: OperatorRules) -> None:
         """Those whose time has come: what is free goes to its lane, alone."""

@@ -104,12 +104,15 @@ class Parking:
         ]
         assert not any(self.producer.produce_many(records, timeout_s=WITHIN_S))
 
-    def park_copies(self, keys: Sequence[int], *, after: int = 0) -> None:
-        """Of claimed tasks, that were held or in doubt."""
+    def park_copies(self, keys: Sequence[int], *, after: int = 0, partition: int | None = None) -> None:
+        """Park copies of claimed tasks, in `partition` or else in the partitions of their keys."""
         envelope = Envelope(handler="claimed", arguments=b"", after=after, submitted_ms=1000, options={CLAIMED: True})
         value = encode_parked(task_topic(self.prefix, "cpu-short", "low"), encode_envelope(envelope))
-        records = [(parked_topic(self.prefix), encode_key(key), value) for key in keys]
-        assert not any(self.producer.produce_many(records, timeout_s=WITHIN_S))
+        records = [(encode_key(key), value) for key in keys]
+        answers: list[tuple[int, str | None]] = []
+        self.producer.send(parked_topic(self.prefix), records, answers.extend, partition)
+        until(lambda: len(answers) == len(records), "Kafka has answered for every copy")
+        assert not any(reason for _, reason in answers)
 
     def in_lane(self, lane: str = "cpu-short") -> list[int]:
         topics = [task_topic(self.prefix, lane, "low")]
@@ -286,6 +289,25 @@ def test_a_held_copy_waits_here_and_does_not_go_round_through_kafka(parking: Par
     until(lambda: parking.in_lane() == [1], "it is out when it is held no more")
     until(lambda: parking.left() == 0, "nothing is left")
     assert reader.counters["parked_again"] == 0
+
+
+def test_a_copy_superseded_from_another_partition_is_completed_in_its_own_partition(parking: Parking) -> None:
+    # Given a copy of key 1 at offset 1 of partition 0
+    parking.standings = {1: Standing.IN_DOUBT}
+    parking.park_copies([9, 1], partition=0)
+    reader = parking.reader()
+    until(lambda: parking.asked[1] == 1, "the first copy waits")
+    # When partition 1 gets a second copy of key 1, and another task at offset 1
+    parking.park_copies([1, 2], partition=1)
+    # Then
+    until(lambda: parking.in_lane() == [2, 9], "the task at the same offset of the other partition is released")
+    assert reader.counters["parked_waiting"] == 1
+    # When
+    parking.standings = {}
+    parking.doubts_ended = 1
+    # Then
+    until(lambda: parking.left() == 0, "both partitions are completed")
+    assert parking.in_lane() == [1, 2, 9]
 
 
 def test_one_old_key_in_doubt_among_ten_thousand_that_pass_pins_neither_offsets_nor_memory(parking: Parking) -> None:
