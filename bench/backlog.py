@@ -12,7 +12,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from bench.node_group import disk_directory
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 
 from bench.backlog import fresh_prefix
 from bench.open_loop import open_loop
-from quorate.cluster.kafka.producer import PROMPT_LINGER_MS, TaskProducer, group_consumer
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, group_consumer
 
 WITHIN_S = 30.0
 MOMENT = struct.Struct(">Q")  # nanoseconds of time.monotonic

@@ -26,7 +26,7 @@ from pyroaring import BitMap64
 
 from bench.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics
 from bench.measurement import bench_options, figure, tell
-from quorate.cluster.kafka.producer import FETCH_AGAIN_MS
+from quorate.cluster.kafka.writing.producer import FETCH_AGAIN_MS
 from quorate.cluster.values.topics import task_topic
 from quorate.executor import decode_arguments
 

@@ -12,10 +12,10 @@ import uuid
 
 from bench.backlog import bench_broker
 from bench.measurement import bench_options, figure, tell
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.node.history import TaskHistory
+from quorate.cluster.node.outcomes.history import TaskHistory
 from quorate.cluster.values.envelope import Envelope, encode_envelope
 from quorate.cluster.values.history_block import EndedRun, RunState, encode_block
 from quorate.cluster.values.topics import history_topic

@@ -6,7 +6,7 @@ import time
 from contextlib import closing, suppress
 
 from quorate.cluster.chaos.history import OffsetSample
-from quorate.cluster.kafka.uncommitted_keys import UncommittedKeys
+from quorate.cluster.kafka.queries.uncommitted_keys import UncommittedKeys
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.watched_thread import WatchedThread
 

@@ -150,8 +150,8 @@ def standard_library() -> list[Path]:
 
 
 def _run(place: Path, nodes: int, notes: Console) -> Report:
-    from quorate.cluster.kafka.producer import MockBroker  # here: the other commands need no Kafka
-    from quorate.cluster.kafka.span_reader import read_record_keys
+    from quorate.cluster.kafka.queries.span_reader import read_record_keys
+    from quorate.cluster.kafka.writing.producer import MockBroker  # here: the other commands need no Kafka
     from quorate.cluster.local.demo_handlers import open_effects  # late: the node's process shares this command line
 
     database = place / "effects.sqlite"

@@ -74,8 +74,8 @@ def restore(
     Use the surviving ledger with the highest entry number. Never restart the other nodes with their old data: they
     must join with empty data directories.
     """
-    from quorate.cluster.kafka.uncompleted import uncompleted_tasks
-    from quorate.cluster.node.topics_owner import OF_ONE_LIFE
+    from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
+    from quorate.cluster.node.topics.topics_owner import OF_ONE_LIFE
 
     with one_sentence():
         target = data_dir / "ledger"

@@ -31,7 +31,10 @@ def topics(
     json_output: JsonOption = False,
 ) -> None:
     """Check that the cluster's Kafka topics exist and are configured correctly. Changes nothing."""
-    from quorate.cluster.kafka.topic_survey import commands, survey  # the other commands start faster without Kafka
+    from quorate.cluster.kafka.topics.topic_survey import (  # the other commands start faster without Kafka
+        commands,
+        survey,
+    )
 
     with one_sentence():
         access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))

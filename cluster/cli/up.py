@@ -64,7 +64,7 @@ def up(
     with one_sentence():
         modules = tuple(part.strip() for part in handlers.split(",") if part.strip())
         if kafka or kafka_config:  # wrong properties are said here, and not by each node
-            from quorate.cluster.kafka.access_check import connect
+            from quorate.cluster.kafka.access.access_check import connect
 
             access = kafka_access(kafka or "", kafka_config, properties_of_environment(os.environ))
             connect(access, KAFKA_S)  # nodes would wait for it

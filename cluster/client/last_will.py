@@ -1,4 +1,4 @@
-"""Tells a living node that the process of another has died, so that its session is closed at once (shell): `node/last_will.py` says when.
+"""The program that reports a dead node, so that its session is closed immediately (see `node/members/last_will.py`).
 
 `python -m quorate.cluster.client.last_will NODE SESSION ADDRESSES [CA CERTIFICATE]`
 """

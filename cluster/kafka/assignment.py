@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.cluster.kafka.leader_epochs import LeaderEpochs
-from quorate.cluster.kafka.offset_window import OffsetWindow
+from quorate.cluster.kafka.consuming.leader_epochs import LeaderEpochs
+from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 from quorate.cluster.values.records import RecordPlace
 
 

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.assignment import Assignment
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.values.records import RecordPlace
 
 EVERY_S = 0.2

@@ -21,10 +21,10 @@ from confluent_kafka import Consumer, Message, TopicPartition
 
 from quorate.cluster.kafka.assignment import Assignment
 from quorate.cluster.kafka.commits import Commits
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
+from quorate.cluster.kafka.consuming.resumed_places import ResumedPlaces
 from quorate.cluster.kafka.group_member import GroupMember
-from quorate.cluster.kafka.reader_errors import ReaderErrors
-from quorate.cluster.kafka.resumed_places import ResumedPlaces
 from quorate.cluster.values.records import RawRecords, RecordPlace
 
 FETCH_RECORDS_MAX = 500

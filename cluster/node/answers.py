@@ -7,19 +7,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.node.cancels import Cancels
-from quorate.cluster.node.changes import OperatorChanges
-from quorate.cluster.node.dead import DeadTasks
-from quorate.cluster.node.delayed_tasks import DelayedTasks
-from quorate.cluster.node.doubts import Doubts
-from quorate.cluster.node.explanations import Explanations
-from quorate.cluster.node.handlers import NodeHandlers
-from quorate.cluster.node.history import TaskHistory
-from quorate.cluster.node.missing_handlers import MissingHandlers
-from quorate.cluster.node.runs import NodeRuns
-from quorate.cluster.node.schedules import Schedules
-from quorate.cluster.node.submits import Submits
-from quorate.cluster.node.tasks import NodeTasks
+from quorate.cluster.node.code.handlers import NodeHandlers
+from quorate.cluster.node.code.missing_handlers import MissingHandlers
+from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
+from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.outcomes.cancels import Cancels
+from quorate.cluster.node.outcomes.dead import DeadTasks
+from quorate.cluster.node.outcomes.doubts import Doubts
+from quorate.cluster.node.outcomes.explanations import Explanations
+from quorate.cluster.node.outcomes.history import TaskHistory
+from quorate.cluster.node.outcomes.runs import NodeRuns
+from quorate.cluster.node.outcomes.tasks import NodeTasks
+from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.views import NodeViews
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus

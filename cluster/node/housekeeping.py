@@ -8,11 +8,11 @@ from quorate.cluster.engine.load.admission import LaneLoad
 from quorate.cluster.engine.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
 from quorate.cluster.engine.tables.drains import drained_nodes
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
+from quorate.cluster.node.code.missing_handlers import MissingHandlers
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.node.limits_in_force import LimitsInForce
-from quorate.cluster.node.missing_handlers import MissingHandlers
-from quorate.cluster.node.other_nodes import OtherNodes
-from quorate.cluster.node.task_reports import TaskReports
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.outcomes.task_reports import TaskReports
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.watched_thread import WatchedThread

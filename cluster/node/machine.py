@@ -14,8 +14,8 @@ from pathlib import Path
 
 import psutil
 
-from quorate.cluster.kafka.topic_survey import survey
-from quorate.cluster.node.ownership_check import why_refused
+from quorate.cluster.kafka.topics.topic_survey import survey
+from quorate.cluster.node.topics.ownership_check import why_refused
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import all_topics, owner_topic

@@ -12,15 +12,15 @@ import threading
 from quorate.cluster.engine.members.node_news import NodeNews, encode_news
 from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.engine.tables.schedules import SchedulesTable
-from quorate.cluster.kafka.access_check import await_kafka, require_rights
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.node.answers import NodeAnswers
+from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.cluster.node.flow.inbox import FlowInbox
-from quorate.cluster.node.handlers import NodeHandlers, sources_of
-from quorate.cluster.node.labels import ClusterLabels
-from quorate.cluster.node.limits_in_force import LimitsInForce
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.outcomes.task_reports import TaskReports
 from quorate.cluster.node.parts import Core, Parts
-from quorate.cluster.node.task_reports import TaskReports
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import all_groups, history_topic, keyed_topics

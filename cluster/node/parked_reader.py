@@ -25,13 +25,13 @@ from quorate.cluster.engine.parked.parked_partition import ParkedPartition, Step
 from quorate.cluster.engine.parked.renamed_task import renamed
 from quorate.cluster.engine.tables.operator_rules import OperatorRules, Verdict
 from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.log_watch import LogWatch
+from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.group_member import GroupMember
-from quorate.cluster.kafka.lag import offsets_at
-from quorate.cluster.kafka.log_watch import LogWatch
-from quorate.cluster.kafka.producer import TaskProducer, read_place
-from quorate.cluster.kafka.reader_errors import ReaderErrors
-from quorate.cluster.kafka.topic_admin import delete_below
+from quorate.cluster.kafka.queries.lag import offsets_at
+from quorate.cluster.kafka.topics.topic_admin import delete_below
+from quorate.cluster.kafka.writing.producer import TaskProducer, read_place
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import encode_key

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from quorate.cluster.node.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.node import HANDLERS_S
 from quorate.cluster.node.views import BROKEN
 from quorate.cluster.values.errors import SettingsError

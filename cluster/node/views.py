@@ -16,9 +16,9 @@ from quorate.cluster.engine.tables.limits import Change, LimitsState, Verb
 from quorate.cluster.engine.tables.renames import ARROW, rename_in
 from quorate.cluster.engine.tables.totals import shown_subject
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.node.drain import Drain
 from quorate.cluster.node.machine import look_around
-from quorate.cluster.node.submits import Submits
+from quorate.cluster.node.members.drain import Drain
+from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.owner_record import LedgerLoss
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import DELAYED, LANES, PARKED

@@ -103,7 +103,7 @@ MUTANTS: dict[str, Mutant] = {
     "An offset is committed before its task has run": Mutant(
         (
             Edit(
-                "cluster/kafka/offset_window.py",
+                "cluster/kafka/consuming/offset_window.py",
                 "watermark = self._order[0] if self._order else self._position",
                 "watermark = self._position",
             ),

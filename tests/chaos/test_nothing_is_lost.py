@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.producer import TaskProducer, whole_topics_consumer
-from quorate.cluster.kafka.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.writing.producer import TaskProducer, whole_topics_consumer
 from quorate.cluster.local.audit import judge
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.dead_record import DeadRecord, decode_dead

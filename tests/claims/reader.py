@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from quorate.cluster.engine.life.claimed_task import Ended, Record, needs_claim
 from quorate.cluster.engine.life.events import Adopted, Arrived, Endings, Revoked
 from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.kafka.offset_window import OffsetWindow
+from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 from quorate.cluster.values.records import RecordPlace
 from quorate.executor import Task
 from tests.claims.kafka import Stored

@@ -16,7 +16,7 @@ import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.api_roles import read_callers

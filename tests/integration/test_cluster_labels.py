@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.kafka_retry import stands_between
+from quorate.cluster.kafka.access.kafka_retry import stands_between
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import LabelView
 from tests.integration.test_steering import until

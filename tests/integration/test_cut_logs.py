@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.kafka.producer import group_consumer
+from quorate.cluster.kafka.writing.producer import group_consumer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.envelope import decode_key, encode_key
 from quorate.cluster.values.records import RawRecords, RecordPlace

@@ -9,10 +9,10 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.engine.delay.key_index import CHUNK_RECORDS
-from quorate.cluster.kafka.kafka_retry import stands_between
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import ensure_topics
-from quorate.cluster.node.delay_lookup import DelayLookup, Due
+from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.delays.delay_lookup import DelayLookup, Due
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.timing import WhenDue

@@ -14,7 +14,7 @@ import pytest
 
 from quorate.cluster.client.client import Client, TaskHandle
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.kafka.lag import LagReader
+from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.task import TaskState

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.producer import TaskProducer, delay_consumer
-from quorate.cluster.kafka.span_reader import read_record_keys
-from quorate.cluster.kafka.topic_admin import ensure_topics
-from quorate.cluster.node.delayer import Delayer
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer, delay_consumer
+from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import Envelope, decode_key, encode_envelope, encode_key
 from quorate.cluster.values.errors import Unavailable

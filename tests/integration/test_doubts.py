@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.parked_record import encode_parked

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.lag import LagReader
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.kafka.producer import Answer, TaskProducer, group_consumer
-from quorate.cluster.kafka.reader_errors import ReaderErrors
-from quorate.cluster.kafka.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.lag import LagReader
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.writing.producer import Answer, TaskProducer, group_consumer
 from quorate.cluster.values.records import RawRecords, RecordPlace
 from tests.mock_kafka import FETCH, JOIN_GROUP, OFFSET_COMMIT, PRODUCE, MockKafka
 

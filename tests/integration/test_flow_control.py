@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.kafka.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.node import Node
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.lag import LagReader
+from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.topics import task_topics

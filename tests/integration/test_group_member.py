@@ -9,7 +9,7 @@ from quorate.cluster.chaos.network import PROXY_HOST, Network, Way
 from quorate.cluster.chaos.proxy import Rule
 from quorate.cluster.kafka.group_member import GroupMember
 from quorate.cluster.kafka.renewable_consumer import renewable
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
 from tests.integration.test_steering import until

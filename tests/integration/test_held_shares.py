@@ -11,7 +11,7 @@ import pytest
 
 from quorate.cluster.engine.load.fair_shares import Asked
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.held_shares import HeldShares
+from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.consensus import KeyService
 
 pytestmark = pytest.mark.integration

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.cluster.engine.tables.labels import LabelKey, learn
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.labels import ClusterLabels
+from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Label, Lane, Outcome, Status, Task, encode_arguments
 from tests.integration.test_steering import until
@@ -85,7 +85,7 @@ def test_what_the_ledger_says_routes_and_the_executor_queues_by_it(desk: Desk) -
 
 
 def test_what_the_executor_learns_is_told_and_logged(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "quorate.cluster.node.labels")
+    caplog.set_level(logging.INFO, "quorate.cluster.node.code.labels")
     # When three runs have overrun.
     for seq in range(3):
         desk.offer(seq, 0.3)
@@ -111,7 +111,7 @@ def test_a_node_that_is_no_member_loses_its_vote(desk: Desk) -> None:
 def test_without_a_majority_nothing_is_told_and_tasks_go_where_they_went(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level(logging.DEBUG, "quorate.cluster.node.labels")
+    caplog.set_level(logging.DEBUG, "quorate.cluster.node.code.labels")
     # Given a node whose peers never answer.
     desk = Desk(tmp_path, peers=free_addresses(2))
     try:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
-from quorate.cluster.kafka.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.producer import group_consumer
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import group_consumer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.topics import PARTITIONS
 

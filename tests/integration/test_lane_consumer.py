@@ -11,11 +11,11 @@ from concurrent.futures import Future
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.lag import TopicEnds
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.lane_consumer import OPEN_OFFSETS_MAX, LaneConsumer
-from quorate.cluster.kafka.producer import TaskProducer, group_consumer
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
 from quorate.cluster.values.envelope import decode_key, encode_key
 from quorate.cluster.values.records import RawRecords, RecordPlace
 from quorate.cluster.values.topics import PARTITIONS, task_topic

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.vote_keeper import VoteKeeper
+from quorate.cluster.node.members.vote_keeper import VoteKeeper
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused
 
 pytestmark = pytest.mark.integration

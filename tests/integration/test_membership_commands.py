@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.topic_owner import TopicOwner
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
 from tests.integration.test_topics_owner import eventually
 

@@ -16,12 +16,12 @@ from quorate.cluster.engine.parked.parked_copies import Standing
 from quorate.cluster.engine.parked.parked_partition import SWEEP_RECORDS_MIN
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.kafka_retry import stands_between
-from quorate.cluster.kafka.producer import TaskProducer, group_consumer
-from quorate.cluster.kafka.span_reader import read_record_keys
-from quorate.cluster.kafka.topic_admin import ensure_topics
-from quorate.cluster.kafka.topic_slice import TopicSlice
+from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.parked_reader import ParkedReader
 from quorate.cluster.values.envelope import (

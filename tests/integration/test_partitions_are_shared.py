@@ -6,8 +6,8 @@ import time
 import pytest
 from confluent_kafka import Consumer
 
-from quorate.cluster.kafka.producer import group_consumer
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import group_consumer
 from quorate.cluster.values.topics import LANES, PARTITIONS, lane_topics
 
 pytestmark = pytest.mark.integration

@@ -13,12 +13,12 @@ from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # t
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.result_index import Found, slack_s
-from quorate.cluster.kafka.lag import TopicEnds
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import delete_below, ensure_topics, keep_for
+from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, keep_for
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.result_reader import ResultReader
+from quorate.cluster.node.outcomes.result_reader import ResultReader
 from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.topics import dead_topic, results_topic

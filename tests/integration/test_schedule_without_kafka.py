@@ -7,9 +7,9 @@ import pytest
 
 from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.node.scheduler import Scheduler
-from quorate.cluster.node.submits import Submits
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.delays.scheduler import Scheduler
+from quorate.cluster.node.submitting.submits import Submits
 from quorate.executor import Guarantee, Handler
 from tests.integration.test_paused_schedule import ground  # noqa: F401
 from tests.integration.test_steering import until

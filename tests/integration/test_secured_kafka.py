@@ -17,12 +17,12 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.access_check import connect, require_rights
+from quorate.cluster.kafka.access.access_check import connect, require_rights
 from quorate.cluster.kafka.eviction import evict
-from quorate.cluster.kafka.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.producer import TaskProducer, group_consumer
-from quorate.cluster.kafka.span_reader import read_record_keys
-from quorate.cluster.kafka.topic_admin import delete_below, ensure_topics, repair_topics
+from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, repair_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess

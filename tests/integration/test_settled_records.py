@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from quorate.cluster.kafka.lag import TopicEnds
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import ensure_topics
-from quorate.cluster.node.settled_records import SettledRecords
+from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.outcomes.settled_records import SettledRecords
 from quorate.cluster.values.dead_record import Settlement, Verb, encode_dead, encode_settlement
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.topics import dead_topic

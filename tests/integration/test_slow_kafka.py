@@ -4,10 +4,10 @@ import pytest
 
 from quorate.cluster.chaos.network import PROXY_HOST, Network, Way
 from quorate.cluster.chaos.proxy import Rule
-from quorate.cluster.kafka.access_check import connect
-from quorate.cluster.kafka.lag import TopicEnds
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import RecordDeleter, ensure_topics
+from quorate.cluster.kafka.access.access_check import connect
+from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
 from tests.integration.test_steering import until

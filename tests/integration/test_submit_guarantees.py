@@ -11,7 +11,7 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.kafka.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.values.envelope import GUARANTEE, decode_envelope
 from quorate.cluster.values.errors import Refused

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.cluster.kafka.producer import PRODUCER_QUEUE_RECORDS_MAX, Answer, TaskProducer
-from quorate.cluster.kafka.span_reader import read_record_keys
-from quorate.cluster.kafka.topic_admin import ensure_topics
+from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.producer import PRODUCER_QUEUE_RECORDS_MAX, Answer, TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.values.envelope import encode_key
 

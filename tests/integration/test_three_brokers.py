@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.topic_admin import ensure_topics
-from quorate.cluster.kafka.topic_survey import survey
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.topics import all_topics

@@ -8,10 +8,10 @@ from contextlib import ExitStack
 import pytest
 
 from quorate.cluster.chaos.proxy import Proxy
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.topic_admin import ensure_topics, keep_for
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics, keep_for
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.topic_upkeep import adjust_topics
+from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import dead_topic, results_topic
 from tests.integration.test_results import Reader

@@ -16,11 +16,11 @@ from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.producer import TaskProducer, group_consumer
-from quorate.cluster.kafka.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
-from quorate.cluster.kafka.topic_partitions import add_partitions
-from quorate.cluster.kafka.topic_settings import OF_TASKS, SEGMENT_BYTES
+from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
+from quorate.cluster.kafka.topics.topic_partitions import add_partitions
+from quorate.cluster.kafka.topics.topic_settings import OF_TASKS, SEGMENT_BYTES
+from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster

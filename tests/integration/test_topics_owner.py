@@ -15,9 +15,9 @@ import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.topic_admin import delete_below
-from quorate.cluster.kafka.topic_owner import TopicOwner
-from quorate.cluster.kafka.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.topic_admin import delete_below
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.topics import all_topics, owner_topic, results_topic

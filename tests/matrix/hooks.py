@@ -135,15 +135,15 @@ def _committed(marked: Marked, commits: Any, *_: Any, **__: Any) -> bool:
     return False
 
 
-PRODUCE = "quorate.cluster.kafka.producer:TaskProducer.produce_many"
-STORE = "quorate.cluster.kafka.producer:TaskProducer.send"
+PRODUCE = "quorate.cluster.kafka.writing.producer:TaskProducer.produce_many"
+STORE = "quorate.cluster.kafka.writing.producer:TaskProducer.send"
 ANSWER = "quorate.cluster.engine.life.ledger_calls:LedgerCalls._event"
 COMPLETE = "quorate.cluster.kafka.commits:Commits.complete"
 EXECUTE = "quorate.consensus.key_calls:KeyCalls.execute_future"
 CHECKED = "quorate.cluster.engine.life.run_rules:RunRules.checked"
 
 HOOKS: Final = {
-    "reserved": Hook(target="quorate.cluster.node.submits:Submits.reserve", concerns=_any, is_after=True),
+    "reserved": Hook(target="quorate.cluster.node.submitting.submits:Submits.reserve", concerns=_any, is_after=True),
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
     "delivered": Hook(target=READ, concerns=_delivered),
@@ -159,7 +159,7 @@ HOOKS: Final = {
     "before-retry": Hook(target=STORE, concerns=_stored("delay")),
     "after-retry": Hook(target="quorate.consensus.key_calls:KeyCalls.fail_future", concerns=_of_pairs),
     "after-fail": Hook(target=ANSWER, concerns=_answered(CallKind.FAIL)),
-    "retry-due": Hook(target="quorate.cluster.node.delayer:Delayer._send", concerns=_moved),
+    "retry-due": Hook(target="quorate.cluster.node.delays.delayer:Delayer._send", concerns=_moved),
     "retry-moved": Hook(target="quorate.cluster.engine.delay.delay_flow:DelayFlow.kept", concerns=_steps),
     "check-answered": Hook(target=CHECKED, concerns=_checked),
     "recovery-claimed": Hook(target=ANSWER, concerns=_recovered),

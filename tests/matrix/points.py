@@ -60,7 +60,7 @@ CLAIM: Final = "consensus/ledger/claim.py"
 RULES: Final = "cluster/engine/life/run_rules.py"
 CALLS: Final = "cluster/engine/life/ledger_calls.py"
 MARKS: Final = "consensus/ledger/marks.py"
-OFFSETS: Final = "cluster/kafka/offset_window.py"
+OFFSETS: Final = "cluster/kafka/consuming/offset_window.py"
 DELAYS: Final = "cluster/engine/delay/delay_flow.py"
 PARKED: Final = "cluster/engine/parked/parked_copies.py"
 

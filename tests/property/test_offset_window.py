@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.kafka.offset_window import OffsetWindow
+from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 
 pytestmark = pytest.mark.unit
 

@@ -49,7 +49,7 @@ def build(seed: int, others: int) -> Cluster:
 
 
 class VoteMover:
-    """As the leader's node does it (`cluster/node/vote_keeper.py`)."""
+    """As the leader's node does it (`cluster/node/members/vote_keeper.py`)."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._votes, self._is_changing = cluster, Votes(AWAY_S), False

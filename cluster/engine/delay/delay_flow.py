@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from quorate.cluster.engine.delay.due_heap import DueHeap
-from quorate.cluster.kafka.offset_window import OffsetWindow
+from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 from quorate.cluster.values.delay_tiers import NEAR_S, leaves_ms, tier_s
 from quorate.cluster.values.delayed_record import Delayed, decode_delayed
 from quorate.cluster.values.envelope import decode_key

@@ -50,7 +50,7 @@ from quorate.cluster.engine.life.instructions import (
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
 from quorate.cluster.engine.life.retry_record import Retrying, to_be_claimed
 from quorate.cluster.engine.life.task_life import TaskLife
-from quorate.cluster.kafka.reliable_store import ReliableStore
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key

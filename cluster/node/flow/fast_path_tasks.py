@@ -27,7 +27,7 @@ from quorate.cluster.engine.life.fast_path_events import (
 )
 from quorate.cluster.engine.life.instructions import ExecuteUnclaimed
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
-from quorate.cluster.kafka.reliable_store import ReliableStore
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import decode_envelope, encode_key

@@ -28,8 +28,8 @@ from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.kafka.producer import TaskProducer
-from quorate.cluster.kafka.reliable_store import ReliableStore
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.claimed_tasks import ToStore as ClaimedToStore

@@ -1,6 +1,6 @@
 """Between the flow and the executor: a task waits here while as many of its tenant run as may at once (shell around `tenant_queues.py`).
 
-The flow's thread brings tasks and takes those that may begin; `node/tenant_leases.py` asks the ledger meanwhile. What is put aside gives
+The flow's thread brings tasks and takes those that may begin; another thread asks the ledger meanwhile. What is put aside gives
 its claim back and goes to the parked topic, whose reader brings it back when the tenant's others have ended.
 """
 

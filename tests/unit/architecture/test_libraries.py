@@ -12,8 +12,8 @@ HOMES = {  # library -> the files, or folders, that may import it
     "pysyncobj": ("consensus/raft/library.py",),
     "confluent_kafka": (
         "cluster/kafka/",
-        "cluster/node/delayer.py",
-        "cluster/node/delay_lookup.py",
+        "cluster/node/delays/delayer.py",
+        "cluster/node/delays/delay_lookup.py",
         "cluster/node/parked_reader.py",
     ),
     "cryptography": (
@@ -43,8 +43,12 @@ def test_a_library_stays_in_its_home(library: str) -> None:
 
 @pytest.mark.parametrize(
     ("question", "homes"),
-    [("list_offsets", []), ("list_consumer_group_offsets", []), ("delete_records", ["cluster/kafka/topic_admin.py"])],
+    [
+        ("list_offsets", []),
+        ("list_consumer_group_offsets", []),
+        ("delete_records", ["cluster/kafka/topics/topic_admin.py"]),
+    ],
 )
 def test_no_admin_client_is_asked_what_may_take_the_process_with_it(question: str, homes: list[str]) -> None:
-    """`cluster/kafka/lag.py` and `topic_admin.py` say why."""
+    """`cluster/kafka/queries/lag.py` and `topic_admin.py` say why."""
     assert [file for file in FILES if f".{question}(" in (ROOT / file).read_text()] == homes

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.kafka.completed_records import CompletedRecords
+from quorate.cluster.kafka.topics.completed_records import CompletedRecords
 
 pytestmark = pytest.mark.unit
 

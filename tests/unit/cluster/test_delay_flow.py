@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.engine.delay.delay_flow import DelayFlow, Move, Pause, Resume, Routes, TierPartition, TierRecord
-from quorate.cluster.kafka.log_watch import LogWatch
+from quorate.cluster.kafka.consuming.log_watch import LogWatch
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import encode_key, encode_task
 from quorate.cluster.values.errors import RecordError

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from quorate.cluster.kafka.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.consensus import NoQuorum
 
 pytestmark = pytest.mark.unit

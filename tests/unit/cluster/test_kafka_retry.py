@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from quorate.cluster.kafka.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
 
 pytestmark = pytest.mark.unit
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.kafka.leader_epochs import UNKNOWN, LeaderEpochs
+from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN, LeaderEpochs
 
 pytestmark = pytest.mark.unit
 

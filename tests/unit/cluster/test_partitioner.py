@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from quorate.cluster.kafka.partitioner import TOGETHER, keys_together, partition_of
+from quorate.cluster.kafka.writing.partitioner import TOGETHER, keys_together, partition_of
 from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.topics import LANES, task_topic
 

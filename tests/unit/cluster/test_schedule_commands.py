@@ -20,8 +20,8 @@ from quorate.cluster.engine.schedules.schedule_state import Firing, Skipped
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.engine.tables.schedules import SchedulesTable, confirm, fire
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.schedules import Schedules
-from quorate.cluster.node.submits import Submits
+from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule

@@ -1,0 +1,1 @@
+"""Connecting to Kafka: authentication errors, ACL checks and retries."""

@@ -1,0 +1,179 @@
+"""What is wrong when a secured Kafka does not let a node in, said in one sentence and within seconds (shell).
+
+The client library tries again for ever and only says that no broker answers. What the broker answered comes beside it, as events: they are
+collected here, and a refusal that stands after a second try is an error of the settings, not a broker that is away.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from typing import Any
+
+from confluent_kafka import KafkaError, KafkaException, TopicCollection
+from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr-defined]
+
+from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.values.errors import SettingsError, Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+
+ROUND_S = 0.5  # a refusal is heard only between two rounds
+ROUND_MAX_S = 8.0  # and an answer that takes longer than its round is never heard, so they grow
+START_WITHIN_S = 60.0  # brokers, and their names, that come up beside the nodes
+FIRST_ROUND_S = 3.0
+RIGHTS_WITHIN_S = 3.0  # a coordinator that is moving; what it does not tell by then shows when groups are joined
+AGAIN_S = 0.2
+SAY_AGAIN_S = 60.0
+EVENT = re.compile(
+    r"(?:(?:\w+://)?(?P<broker>\S+?)/\w+: )?(?P<reason>.*?)(?: \(after \d+ms in state \w+\))?", re.DOTALL
+)
+
+_log = logging.getLogger(__name__)
+
+
+class Refusals:
+    """`error_cb` of a client: called by the thread that polls it. `say`: hears of each refusal, as a sentence, at most once a minute."""
+
+    def __init__(self, access: KafkaAccess, say: Callable[[str], None] | None = None) -> None:
+        self._access, self._say = access, say
+        self._say_at = 0.0
+        self.last: str | None = None
+        self._is_down = self._is_away = False
+
+    def __call__(self, error: KafkaError) -> None:
+        sentence = refusal(self._access, error)
+        if sentence is None:
+            self._is_down |= error.code() == KafkaError._ALL_BROKERS_DOWN
+            self._is_away |= "Connect to" in error.str() or "resolve" in error.str()
+            return
+        self.last = sentence
+        if self._say is not None and time.monotonic() >= self._say_at:
+            self._say_at = time.monotonic() + SAY_AGAIN_S
+            self._say(sentence)
+
+    @property
+    def hung_up(self) -> bool:
+        """Something listens, and closes the connection without a word."""
+        return self._is_down and not self._is_away
+
+
+def log_refusal(sentence: str) -> None:
+    """For clients of a running node, whose password or certificate may be replaced while it works."""
+    _log.error("kafka_refuses_this_node why=%s", sentence)
+
+
+def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
+    """None: no refusal, but a broker that is away or moves."""
+    found = EVENT.fullmatch(error.str())
+    broker, reason = (found["broker"], found["reason"]) if found else (None, error.str())
+    where, reason = f"Kafka at {broker or access}", access.without_secrets(reason)
+    if error.code() == KafkaError._AUTHENTICATION:
+        reason = reason.removeprefix("SASL authentication error: ")
+        if "handshake failed" in reason:
+            return f"{where} does not support this SASL mechanism: {reason}; check sasl.mechanism"
+        mechanism = access.get("sasl.mechanisms").upper()
+        check = "sasl.oauthbearer.*" if mechanism == "OAUTHBEARER" else "sasl.username and sasl.password"
+        return f"{where} refused to authenticate {access.user}: {reason}; check {check}"
+    if "PLAINTEXT broker listener" in reason:
+        return (
+            f"{where} does not use TLS on this port: check security.protocol, which is {access.protocol}, and the port"
+        )
+    if "certificate verify failed" in reason:
+        return (
+            f"the certificate of {where} is not trusted: check that ssl.ca.location contains its certificate authority, "
+            "and that the certificate is valid for the broker's host name"
+        )
+    if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
+        return f"{where} refused this node's certificate: {reason}; check ssl.certificate.location and ssl.key.location"
+    if "alert" in reason or error.code() == KafkaError._SSL:
+        return f"the TLS connection to {where} failed: {reason}; check the ssl.* properties"
+    return None
+
+
+def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, Any]:
+    """An admin client, and what it was told of the topics. Raises `SettingsError` when Kafka refuses us, else `Unavailable`."""
+    access = KafkaAccess.of(kafka)
+    refusals = Refusals(access)
+    try:
+        admin = AdminClient(access.client({"log_level": 0, "error_cb": refusals}))
+    except KafkaException as error:
+        why = access.without_secrets(error.args[0].str())
+        raise SettingsError(
+            f"invalid Kafka client properties: {why}; check --kafka-config, the [kafka] table of the configuration file "
+            "and QUORATE_KAFKA_<PROPERTY>"
+        ) from None
+    deadline, refused_before, round_s = time.monotonic() + timeout_s, False, ROUND_S
+    while True:
+        try:
+            return admin, admin.list_topics(timeout=max(0.0, min(round_s, deadline - time.monotonic())))
+        except KafkaException:
+            admin.poll(0)
+        if refusals.last is not None and refused_before:
+            raise SettingsError(refusals.last)
+        refused_before = refusals.last is not None
+        round_s = ROUND_S if refused_before else min(2 * round_s, ROUND_MAX_S)
+        if time.monotonic() >= deadline:
+            hint = f", and security.protocol, which is {access.protocol}" if refusals.hung_up else ""
+            raise Unavailable(
+                f"no Kafka broker answers at {kafka} within {timeout_s:g} s: check --kafka and the broker{hint}"
+            )
+
+
+def await_kafka(kafka: KafkaAccess | str) -> None:
+    """Until a broker answers; says that it waits. Raises `SettingsError` when Kafka refuses us, and at last `Unavailable`."""
+    try:
+        connect(kafka, FIRST_ROUND_S)
+    except Unavailable as error:
+        _log.warning("waits_for_kafka within_s=%g why=%s", START_WITHIN_S, error)
+        connect(kafka, START_WITHIN_S)
+
+
+def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
+    """Where users have rights of their own: without these a node would wait for tasks for ever. Raises `SettingsError`, `Unavailable`."""
+    access = KafkaAccess.of(kafka)
+    if access.protocol == "PLAINTEXT":
+        return
+    admin, _ = connect(access, ROUND_MAX_S)
+    options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
+    on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))
+    on_groups = _rights(lambda: admin.describe_consumer_groups(list(groups), **options))
+    for kind, rights, needed in (
+        ("topic", on_topics, {AclOperation.READ, AclOperation.WRITE}),
+        ("group", on_groups, {AclOperation.READ}),
+    ):
+        missing = [name for name, allowed in rights.items() if not needed <= allowed]
+        if missing:
+            verbs = " and ".join(sorted(each.name.lower() for each in needed))
+            raise SettingsError(
+                f"Kafka does not let {access.user} {verbs} {len(missing)} {kind}s, for example {missing[0]}: "
+                f"add an ACL for all {kind}s whose names start with the node's --prefix; see docs/operate/kafka.md"
+            )
+    if any(AclOperation.DELETE not in allowed for allowed in on_topics.values()):
+        _log.warning(
+            "records_stay_in_kafka why=%s is not authorized to delete records do=allow `delete` for topics", access.user
+        )
+
+
+def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]:
+    """By name; what Kafka could not tell in time is left out."""
+    deadline = time.monotonic() + RIGHTS_WITHIN_S
+    while True:
+        found: dict[str, set[Any]] = {}
+        is_moving = False
+        for name, answer in ask().items():
+            try:
+                allowed = answer.result(RIGHTS_WITHIN_S).authorized_operations
+            except (KafkaException, TimeoutError) as error:
+                code = error.args[0].code() if isinstance(error, KafkaException) else None
+                if code in (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
+                    found[name] = set()
+                is_moving = is_moving or code in MOVES
+            else:
+                if allowed:  # an old broker tells none
+                    found[name] = set(allowed)
+        if not is_moving or time.monotonic() >= deadline:
+            return found
+        time.sleep(AGAIN_S)

@@ -1,0 +1,1 @@
+"""Consuming the partitions that a node owns, and committing their offsets."""

@@ -1,0 +1,44 @@
+"""Partitions whose log became shorter: a broker that lagged behind leads one now, and what it did not have is gone (pure).
+
+New records get the offsets of lost ones again. Offsets alone cannot tell them from records that are read a second time; the epoch of the
+leader that took them can, as it only grows.
+"""
+
+from __future__ import annotations
+
+from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN, LeaderEpochs
+
+Place = tuple[str, int]  # topic, partition
+
+
+class LogWatch:
+    def __init__(self) -> None:
+        self._seen: dict[Place, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
+        self._epochs: dict[Place, LeaderEpochs] = {}
+
+    def begin(self, place: Place, offset: int, epoch: int) -> None:
+        """What was committed, by whoever had the partition before."""
+        if offset > 0 and epoch >= 0:
+            self._seen[place] = epoch, offset
+
+    def is_shorter(self, place: Place, offset: int, epoch: int | None) -> bool:
+        """Of the next record that was read. True once for each time that the log became shorter."""
+        if epoch is None or epoch < 0:  # a broker that does not tell
+            return False
+        last_epoch, end = self._seen.get(place, (epoch, offset))
+        is_shorter = epoch > last_epoch and offset < end
+        if is_shorter or epoch >= last_epoch:
+            self._seen[place] = epoch, offset + 1 if is_shorter else max(end, offset + 1)
+        if is_shorter or place not in self._epochs:
+            self._epochs[place] = LeaderEpochs()
+        self._epochs[place].read(offset, epoch)
+        return is_shorter
+
+    def epoch_before(self, place: Place, offset: int) -> int:
+        """To be committed with `offset`."""
+        epochs = self._epochs.get(place)
+        return UNKNOWN if epochs is None else epochs.before(offset)
+
+    def forget(self, place: Place) -> None:
+        self._seen.pop(place, None)
+        self._epochs.pop(place, None)

@@ -1,0 +1,72 @@
+"""Where a partition that came to this node is read on, though its log may have been cut meanwhile (shell).
+
+A committed offset carries the epoch of the leader that took the record before it. The client library begins there without comparing it with
+the log; it does so only after a seek to an offset with its epoch, and then goes back to where the log was cut. So the first record of a
+partition decides: if its leader is the one that took the record before, nothing is missing between them. Else the library is made to look.
+A log that grew again to the very offset that was committed is found out by its next record.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+
+from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
+
+from quorate.cluster.kafka.writing.producer import read_place
+
+ASK_S = 2.0
+Place = tuple[str, int]  # topic, partition
+
+_log = logging.getLogger(__name__)
+
+
+class ResumedPlaces:
+    """Of one consumer, for its own thread."""
+
+    def __init__(self, consumer: Consumer) -> None:
+        self._consumer = consumer
+        self._new: set[Place] = set()
+
+    def assigned(self, parts: Iterable[TopicPartition]) -> None:
+        self._new |= {(part.topic, part.partition) for part in parts}
+
+    def gone(self, parts: Iterable[TopicPartition]) -> None:
+        self._new -= {(part.topic, part.partition) for part in parts}
+
+    def whole(self, messages: Sequence[Message]) -> Sequence[Message]:
+        """Without those of partitions that are read again from another place, or because Kafka did not tell what is committed."""
+        if not self._new:
+            return messages
+        firsts: dict[Place, Message] = {}
+        for message in messages:
+            place = read_place(message)[:2]
+            if place in self._new:
+                firsts.setdefault(place, message)
+        if not firsts:
+            return messages
+        again = self._read_again(firsts)
+        return [message for message in messages if read_place(message)[:2] not in again]
+
+    def _read_again(self, firsts: dict[Place, Message]) -> set[Place]:
+        again: set[Place] = set()
+        try:
+            committed = self._consumer.committed([TopicPartition(*place) for place in firsts], timeout=ASK_S)
+        except KafkaException as error:
+            _log.warning("committed_places_unknown why=%s", error)
+            return {place for place, first in firsts.items() if self._seek(TopicPartition(*read_place(first)))}
+        for part in committed:
+            place = part.topic, part.partition
+            self._new.discard(place)
+            epoch, now = part.leader_epoch, firsts[place].leader_epoch()
+            if part.offset > 0 and epoch is not None and epoch >= 0 and now != epoch and self._seek(part):
+                again.add(place)
+        return again
+
+    def _seek(self, part: TopicPartition) -> bool:
+        try:
+            self._consumer.seek(part)
+        except KafkaException as error:  # its assignment is over, which will be heard of soon
+            _log.info("place_not_sought", extra={"part": str(part), "error": str(error)})
+            return False
+        return True

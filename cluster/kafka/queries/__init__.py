@@ -1,0 +1,1 @@
+"""One-off reads of topics and offsets."""

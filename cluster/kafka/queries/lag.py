@@ -1,0 +1,123 @@
+"""How many records of each topic are not completed: the end of its partitions against what consumer groups have committed (shell).
+
+One request for all ends and one for each group, whoever owns the partitions and whether they are paused or not; so each node sees the
+whole cluster's backlog without asking another node.
+
+An AdminClient must be asked for neither: it may take the process with it. What a group has committed kills it when the coordinator is not
+yet up, or has moved (librdkafka's issue 5040); the ends of partitions whose leader it does not know, when it hears of another topic in that
+moment (seen with librdkafka 2.16.0: two of its threads own one question). The node's own consumers cannot be asked either, as they do not
+answer while another thread polls them. So there is a client here that subscribes to nothing.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, TopicPartition
+
+from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.queries.group_offsets import GroupOffsets, Place, silent_client
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+
+PARTITIONS_EVERY_S = 60.0  # partitions may be added by hand; a topic that was made later must be found
+
+
+class LagReader:
+    """For one thread. `groups`: group -> the topics that it reads."""
+
+    def __init__(self, kafka: KafkaAccess | str, groups: Mapping[str, Sequence[str]]) -> None:
+        self._groups = groups
+        self._offsets = GroupOffsets(KafkaAccess.of(kafka), groups)
+        self._client = silent_client(KafkaAccess.of(kafka), "unused")
+        self._places: list[Place] = []
+        self._places_until = 0.0
+        self.committed: dict[Place, int] = {}  # as of the last `read`, as are
+        self.ends: dict[Place, int] = {}
+        self.open: dict[Place, int] = {}  # how many records are not completed
+
+    def close(self) -> None:
+        """Once all readers have stopped."""
+        self._offsets.close()
+        self._client.close()
+
+    def read(self, timeout_s: float = 5.0) -> dict[str, int]:
+        """Topic -> records. Raises `Unavailable`."""
+        try:
+            self._find_places(timeout_s)
+            # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
+            committed = self.committed = self._offsets.read(self._places, timeout_s)
+            ends = self.ends = offsets_at(self._client, self._places, OFFSET_END, timeout_s)
+            never = [place for place, end in ends.items() if place not in committed and end > 0]
+            begins = offsets_at(self._client, never, OFFSET_BEGINNING, timeout_s) if never else {}
+        except KafkaException as error:
+            self._places_until = 0.0
+            raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
+        self.open = {place: max(0, end - committed.get(place, begins.get(place, end))) for place, end in ends.items()}
+        lags = {topic: 0 for topics in self._groups.values() for topic in topics}
+        for (topic, _), records in self.open.items():
+            lags[topic] += records
+        return lags
+
+    def _find_places(self, timeout_s: float) -> None:
+        now = time.monotonic()
+        if now >= self._places_until:
+            topics = [topic for topics in self._groups.values() for topic in topics]
+            self._places = _places(self._client, topics, timeout_s)
+            self._places_until = now + PARTITIONS_EVERY_S
+
+
+class TopicEnds:
+    """Where the partitions of some topics end now: what was acknowledged before the question stands below. Thread-safe. It lives as long as
+    its process."""
+
+    def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
+        self._topics = topics
+        self._handle = silent_client(KafkaAccess.of(kafka), "unused")
+        self._places: list[Place] = []
+        self._places_until = 0.0
+
+    def read(self, timeout_s: float = 2.0) -> dict[Place, int]:
+        """Raises `Unavailable`."""
+        return self._read(OFFSET_END, timeout_s)
+
+    def begins(self, timeout_s: float = 2.0) -> dict[Place, int]:
+        """Of what stands there now. Raises `Unavailable`."""
+        return self._read(OFFSET_BEGINNING, timeout_s)
+
+    def _read(self, which: int, timeout_s: float) -> dict[Place, int]:
+        try:
+            now = time.monotonic()
+            if now >= self._places_until:
+                places = _places(self._handle, self._topics, timeout_s)
+                if missing := set(self._topics) - {topic for topic, _ in places}:
+                    # One that another node has just made: "nothing stands there" would be believed.
+                    raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
+                self._places, self._places_until = places, now + PARTITIONS_EVERY_S
+            return offsets_at(self._handle, self._places, which, timeout_s)
+        except KafkaException as error:
+            raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
+
+
+def _places(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[Place]:
+    found = handle.list_topics(timeout=timeout_s).topics
+    return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
+
+
+def offsets_at(handle: Consumer, places: Sequence[Place], which: int, timeout_s: float) -> dict[Place, int]:
+    """`which`: OFFSET_END or OFFSET_BEGINNING, which the protocol takes as moments too. One question for all: each waits for the fetch of
+    `handle` that is under way. Raises `KafkaException` or `Unavailable`."""
+    if not places:
+        return {}
+
+    def ask(left_s: float) -> dict[Place, int]:
+        parts = handle.offsets_for_times([TopicPartition(*place, which) for place in places], timeout=left_s)
+        for part in parts:
+            if part.error is not None:
+                raise KafkaException(part.error)
+            if part.offset < 0:
+                raise Unavailable(f"Kafka returned no offset for {part.topic}")
+        return {(part.topic, part.partition): part.offset for part in parts}
+
+    return ask_while_it_moves(ask, timeout_s)

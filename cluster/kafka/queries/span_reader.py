@@ -1,0 +1,127 @@
+"""Given spans of partitions, read once and in no group: by those who look for records, and by those who want them all (shell)."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import groupby
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
+
+from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.records import PartitionId, Span
+
+PIECE_RECORDS_MAX = 2_000
+POLL_S = 0.1
+
+
+def span_consumer(kafka: KafkaAccess | str, *, group: str = "unused") -> Consumer:
+    """`group`: to ask what it has completed; it is never joined."""
+    own = {
+        "group.id": group,
+        "enable.auto.commit": False,
+        "enable.partition.eof": True,
+        "auto.offset.reset": "earliest",  # where records were deleted meanwhile
+        "fetch.wait.max.ms": 10,  # the next partition is fetched only when the broker has answered for the one before
+        "fetch.queue.backoff.ms": 10,
+        "queued.max.messages.kbytes": 4_096,
+        "log_level": 0,
+    }
+    return Consumer(KafkaAccess.of(kafka).client(own))
+
+
+def read_spans(
+    consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float
+) -> Iterator[tuple[PartitionId, Sequence[Message], Span]]:
+    """Piece by piece, each of one partition and in order, with the span that it covers. Raises `Unavailable` when Kafka gives nothing for
+    `silence_s`."""
+    left = {place: span for place, span in spans.items() if span.first < span.stop}
+    if not left:
+        return
+    consumer.assign([TopicPartition(*place, span.first) for place, span in left.items()])
+    heard_at = time.monotonic()
+    try:
+        while left:
+            first = consumer.poll(POLL_S)  # `consume` would wait for as many as it may give
+            messages = [] if first is None else [first, *consumer.consume(PIECE_RECORDS_MAX - 1, 0)]
+            for place, piece in groupby(messages, _place):
+                if place not in left:
+                    continue
+                heard_at = time.monotonic()
+                span = left[place]
+                inside, stop = _within(piece, span)
+                yield place, inside, Span(span.first, stop)
+                if stop < span.stop:
+                    left[place] = Span(stop, span.stop)
+                else:
+                    del left[place]
+                    consumer.incremental_unassign([TopicPartition(*place)])
+            if left and time.monotonic() - heard_at > silence_s:
+                raise Unavailable(
+                    f"{len(left)} partitions of {next(iter(left))[0]} returned no records for {silence_s:g} s"
+                )
+    finally:
+        consumer.unassign()
+
+
+def read_record_keys(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> list[int]:
+    """The key of each record that stands in `topics` now, in no order; foreign keys are left out. Raises `Unavailable`."""
+    return list(_record_keys(kafka, topics, timeout_s))
+
+
+def newest_key(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> int:
+    """The highest of them, 0 if there is none. Raises `Unavailable`."""
+    return max(_record_keys(kafka, topics, timeout_s), default=0)
+
+
+def has_had_records(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> bool:
+    """Return whether a record was ever written to one of these topics. Raises `Unavailable`."""
+    with _whole_topics(kafka, topics, timeout_s) as (_, spans):
+        return any(span.stop for span in spans.values())
+
+
+def _record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> Iterator[int]:
+    with _whole_topics(kafka, topics, timeout_s) as (consumer, spans):
+        for _, messages, _ in read_spans(consumer, spans, silence_s=timeout_s):
+            for message in messages:
+                if len(message.key() or b"") == 8:
+                    yield int.from_bytes(message.key() or b"", "big")
+
+
+@contextmanager
+def _whole_topics(
+    kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float
+) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
+    consumer = span_consumer(kafka)
+    try:
+        found = consumer.list_topics(timeout=timeout_s).topics
+        places = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
+        yield consumer, {place: Span(*stands_between(consumer, TopicPartition(*place), timeout_s)) for place in places}
+    except KafkaException as error:
+        raise Unavailable(f"the topics cannot be read: {error.args[0].str()}") from error
+    finally:
+        consumer.close()
+
+
+def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int]:
+    """Those that stand in the span, and up to where it is read now."""
+    inside: list[Message] = []
+    stop = span.first
+    for message in messages:
+        if (error := message.error()) is not None:
+            if error.code() == KafkaError._PARTITION_EOF:
+                return inside, span.stop
+            continue  # repaired by the library
+        offset = message.offset() or 0
+        if offset >= span.stop:
+            return inside, span.stop
+        inside.append(message)
+        stop = offset + 1
+    return inside, stop
+
+
+def _place(message: Message) -> PartitionId:
+    return message.topic() or "", message.partition() or 0

@@ -1,0 +1,1 @@
+"""Creating, configuring and inspecting the topics of a cluster."""

@@ -1,0 +1,45 @@
+"""More partitions for a cluster that has grown: a node reads whole partitions, so there must be some for each (shell).
+
+Kafka never takes one away. Which partition a record goes to changes with their number; no promise depends on it, as keys are compared and
+not places.
+"""
+
+from __future__ import annotations
+
+import logging
+import shlex
+from collections.abc import Sequence
+
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.cimpl import NewPartitions
+
+from quorate.cluster.kafka.access.access_check import connect
+from quorate.cluster.kafka.topics.topic_settings import tool
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.topics import partitions_of
+
+_log = logging.getLogger(__name__)
+
+
+def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> None:
+    """Where there are fewer than so many nodes need; logs what is not allowed. Raises `Unavailable` and `SettingsError`."""
+    admin, metadata = connect(kafka, timeout_s)
+    few = [
+        NewPartitions(topic, wanted)
+        for topic in topics
+        if topic in metadata.topics
+        and 0 < len(metadata.topics[topic].partitions) < (wanted := partitions_of(topic, nodes))
+    ]
+    for topic, future in (admin.create_partitions(few, request_timeout=timeout_s) if few else {}).items():
+        try:
+            future.result(timeout_s)
+        except (KafkaException, TimeoutError) as error:
+            if isinstance(error, KafkaException) and error.args[0].code() == KafkaError.INVALID_PARTITIONS:
+                continue  # another node was faster
+            do = how_to_add(kafka, topic, partitions_of(topic, nodes))
+            _log.warning("too_few_partitions topic=%s nodes=%d why=%s do=%s", topic, nodes, error, do)
+
+
+def how_to_add(kafka: KafkaAccess | str, topic: str, partitions: int) -> str:
+    """The command for whoever administers Kafka."""
+    return f"{tool(kafka, 'kafka-topics.sh')} --alter --topic {shlex.quote(topic)} --partitions {partitions}"

@@ -1,0 +1,97 @@
+"""The topics of a cluster beside what they should be, and the commands that make them so, for whoever administers Kafka (shell).
+
+Nothing is changed here: nodes create and repair topics where they may (`topic_admin.py`), and this says what is left.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from quorate.cluster.kafka.access.access_check import connect
+from quorate.cluster.kafka.topics.topic_admin import copies_of, new_topic, wanted_settings
+from quorate.cluster.kafka.topics.topic_partitions import how_to_add
+from quorate.cluster.kafka.topics.topic_settings import how_to_set, lacking, tool, with_copies
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.topics import partitions_of
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TopicState:
+    """Of a missing topic, `partitions`, `copies` and `to_set` are those that it should get. `to_have`: so many partitions at least.
+    `unknown`: why its settings cannot be seen."""
+
+    topic: str
+    is_missing: bool
+    partitions: int
+    to_have: int
+    copies: int
+    to_set: Mapping[str, str]
+    unknown: str = ""
+
+    @property
+    def is_good(self) -> bool:
+        return not (self.is_missing or self.has_few or self.to_set or self.unknown)
+
+    @property
+    def has_few(self) -> bool:
+        return self.partitions < self.to_have
+
+
+def survey(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> list[TopicState]:
+    """For a cluster of so many nodes. Raises `SettingsError` when Kafka refuses us, `Unavailable` when it does not answer."""
+    admin, metadata = connect(kafka, timeout_s)
+    found = {topic: one for topic in topics if (one := metadata.topics.get(topic)) is not None and one.partitions}
+    copies = {topic: copies_of(one) for topic, one in found.items()}
+    wanted = {topic: with_copies(wanted_settings(topic), copies[topic]) for topic in found}
+    to_set, unknown = lacking(admin, wanted, timeout_s)
+    states = []
+    for topic in topics:
+        if topic in found:
+            states.append(
+                TopicState(
+                    topic=topic,
+                    is_missing=False,
+                    partitions=len(found[topic].partitions),
+                    to_have=partitions_of(topic, nodes),
+                    copies=copies[topic],
+                    to_set=to_set.get(topic, {}),
+                    unknown=unknown.get(topic, ""),
+                )
+            )
+        else:
+            new = new_topic(topic, len(metadata.brokers), nodes)
+            states.append(
+                TopicState(
+                    topic=topic,
+                    is_missing=True,
+                    partitions=new.num_partitions,
+                    to_have=new.num_partitions,
+                    copies=new.replication_factor,
+                    to_set=new.config or {},
+                )
+            )
+    return states
+
+
+def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str]:
+    """Those that make all topics as needed."""
+    lines: list[str] = []
+    for one in states:
+        if one.is_missing:
+            lines.append(_how_to_create(kafka, one))
+            continue
+        if one.to_set:
+            lines.append(how_to_set(kafka, one.topic, one.to_set))
+        if one.has_few:
+            lines.append(how_to_add(kafka, one.topic, one.to_have))
+    return lines
+
+
+def _how_to_create(kafka: KafkaAccess | str, one: TopicState) -> str:
+    settings = "".join(f" --config {name}={value}" for name, value in one.to_set.items())
+    return (
+        f"{tool(kafka, 'kafka-topics.sh')} --create --if-not-exists --topic {shlex.quote(one.topic)} "
+        f"--partitions {one.partitions} --replication-factor {one.copies}{settings}"
+    )

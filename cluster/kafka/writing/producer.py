@@ -1,0 +1,289 @@
+"""The client library of Kafka: producer, readers and the in-process broker (the one shell that imports it).
+
+Everything here speaks plain values; errors become `quorate.cluster.values.errors.Unavailable` or sentences.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+
+from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
+from quorate.cluster.kafka.renewable_consumer import renewable
+from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+
+QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
+PRODUCER_QUEUE_RECORDS_MAX = 200_000
+LINGER_MS = 1.0  # the library waits so long for more records: thrice the rate when many are sent
+PROMPT_LINGER_MS = 0.0  # when a caller waits for one: a third of the time until it has started elsewhere
+READ_AHEAD_RECORDS = 10_000  # a partition: what a busy node runs while the next fetch is on its way
+READ_AHEAD_KBYTES = 4_096  # a consumer, of which a node has sixteen
+FETCH_AGAIN_MS = 10  # after a full read-ahead; the library's default of a second lets the consumer run dry
+DELAY_READ_AHEAD_KBYTES = 1_024
+DELAY_FETCH_BYTES = 131_072  # of a partition at a time; a larger record still comes
+DELAY_FETCH_WAIT_MS = 400  # below the head start that a record has on its tier (0.9 s at least)
+TOPICS_EVERY_S = 60.0  # partitions may be added by hand
+TOPICS_WITHIN_S = 1.0  # acknowledgements wait so long, when no broker answers anyway
+SESSION_TIMEOUT_MS = 6_000  # the broker's default minimum: a dead node's partitions move after this
+
+_log = logging.getLogger(__name__)
+
+Record = tuple[bytes, bytes]  # key, value
+Answer = tuple[int, str | None]  # place of a record, None or the reason why it was not stored
+
+
+class TaskProducer:
+    """A producer with its own polling thread. `acks` "1" or "all"; the library retries within `timeout_s`.
+
+    Acknowledgements come on the polling thread, many at a time; callbacks must only queue. A full local queue or an impossible record is
+    answered like one that was never acknowledged: with a reason.
+
+    A record may be stored twice after a lost answer: two records of one key are one task. The library's idempotent producer would avoid
+    that, and lose records: when a leader refuses one request and takes the next, it says that both are stored. It relies on the broker to
+    refuse the next as well, and a broker takes any first number of a producer that it does not know.
+    """
+
+    def __init__(
+        self, kafka: KafkaAccess | str, *, acks: str, name: str, linger_ms: float = LINGER_MS, timeout_s: float = 30.0
+    ) -> None:
+        own = QUIET | {
+            "acks": acks,
+            "enable.idempotence": False,
+            "linger.ms": linger_ms,
+            "message.timeout.ms": int(timeout_s * 1000),
+            "queue.buffering.max.messages": PRODUCER_QUEUE_RECORDS_MAX,
+            "reconnect.backoff.max.ms": 1_000,
+            "partitioner": "murmur2_random",
+        }
+        access = KafkaAccess.of(kafka)
+        self._producer = Producer(access.client(own | {"error_cb": Refusals(access, log_refusal)}))
+        self._partitions: dict[str, int] = {}  # of each topic, once its thread has looked
+        self._seen: dict[str, int] = {}  # when it looked last
+        self._answered: set[_Sent] = set()  # of the poll that runs; only its thread touches it
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._poll, name=f"{name}-producer", daemon=True)
+        self._thread.start()
+
+    def send(
+        self,
+        topic: str,
+        records: Sequence[Record],
+        on_answers: Callable[[list[Answer]], None],
+        chosen: int | None = None,
+    ) -> None:
+        """`on_answers` gets (place in `records`, None or why it was not stored) once for each record, in one call or several. `chosen`: the
+        partition; None: those of their keys."""
+        sent = _Sent(on_answers, self._answered)
+        together, partitions = keys_together(topic), self._partitions.get(topic, 0)
+        batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
+        for place, (key, value) in enumerate(records):
+            partition = partition_of(key, together, partitions) if partitions else -1
+            partition = partition if chosen is None else chosen
+            places, messages = batches.setdefault(partition, ([], []))
+            places.append(place)
+            messages.append({"key": key, "value": value, "callback": partial(sent.report, place)})
+        refused: list[Answer] = []
+        for partition, (places, messages) in batches.items():
+            try:
+                queued = self._producer.produce_batch(topic, messages, partition=partition)
+            except (BufferError, KafkaException) as error:
+                refused += [(place, _reason(error)) for place in places]
+                continue
+            if queued < len(messages):
+                refused += [
+                    (place, _reason(message["_error"]))
+                    for place, message in zip(places, messages, strict=True)
+                    if "_error" in message
+                ]
+        if refused:
+            on_answers(refused)
+
+    def produce_many(self, records: Sequence[tuple[str, bytes, bytes]], *, timeout_s: float) -> list[str | None]:
+        """(topic, key, value) each. Returns after all acknowledgements or `timeout_s`: None or a reason per record."""
+        reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
+        if not records:
+            return reasons
+        places: dict[str, list[int]] = {}
+        for place, (topic, _, _) in enumerate(records):
+            places.setdefault(topic, []).append(place)
+        open_count = len(records)
+        lock, all_answered = threading.Lock(), threading.Lock()
+        all_answered.acquire()
+
+        def answer(of_topic: list[int], answers: list[Answer]) -> None:
+            nonlocal open_count
+            with lock:
+                for place, reason in answers:
+                    reasons[of_topic[place]] = reason
+                open_count -= len(answers)
+                if open_count == 0:
+                    all_answered.release()
+
+        for topic, of_topic in places.items():
+            self.send(topic, [records[place][1:] for place in of_topic], partial(answer, of_topic))
+        all_answered.acquire(timeout=max(0.0, timeout_s))
+        with lock:
+            return list(reasons)
+
+    def stop(self, timeout_s: float = 5.0) -> None:
+        self._stopping.set()
+        self._thread.join(timeout_s)
+        self._producer.flush(timeout_s)
+        self._hand_over()
+
+    def _poll(self) -> None:
+        look_at = 0.0
+        while not self._stopping.is_set():
+            if time.monotonic() >= look_at:
+                look_at = time.monotonic() + TOPICS_EVERY_S
+                self._look_at_topics()
+            self._producer.poll(0.1)
+            self._hand_over()
+
+    def _look_at_topics(self) -> None:
+        """Until the first look, a moment after the start, the library chooses partitions; and where a topic is new. Partitions that were
+        added are used from the second look on: by then somebody reads them."""
+        with contextlib.suppress(KafkaException):
+            topics = self._producer.list_topics(timeout=TOPICS_WITHIN_S).topics
+            seen = {name: len(topic.partitions) for name, topic in topics.items()}
+            self._partitions = {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
+            self._seen = seen
+
+    def _hand_over(self) -> None:
+        answered = list(self._answered)
+        self._answered.clear()
+        for sent in answered:
+            sent.hand_over()
+
+
+class _Sent:
+    """The records of one `send`. `report` runs within `poll`, once a record; what it gathers leaves after the poll, in one piece."""
+
+    __slots__ = ("_answers", "_on_answers", "_touched")
+
+    def __init__(self, on_answers: Callable[[list[Answer]], None], touched: set[_Sent]) -> None:
+        self._on_answers, self._touched = on_answers, touched
+        self._answers: list[Answer] = []
+
+    def report(self, place: int, error: KafkaError | None, _message: Message) -> None:
+        if not self._answers:
+            self._touched.add(self)
+        self._answers.append((place, None if error is None else error.str()))
+
+    def hand_over(self) -> None:
+        answers, self._answers = self._answers, []
+        self._on_answers(answers)
+
+
+def _reason(error: object) -> str:
+    """What the library says of a record that it did not even queue."""
+    if isinstance(error, BufferError):
+        return "the node's Kafka producer queue is full"
+    if isinstance(error, KafkaException):
+        error = error.args[0]
+    if isinstance(error, KafkaError):
+        return "the node's Kafka producer queue is full" if error.name() == "_QUEUE_FULL" else error.str()
+    return str(error)
+
+
+def group_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consumer:
+    """A member of `group` that commits by hand only, and shares out every topic evenly.
+
+    Round robin, because the library's cooperative-sticky balances only the count over all topics: nodes that joined one after
+    another ended with whole topics, and one of three ran every task of normal priority. The price is that a rebalance revokes
+    everything for a moment; the consumer drains first."""
+    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(_of_group(group, name))))
+
+
+def delay_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consumer:
+    """As `group_consumer`, for the delay tiers: it pauses often, which throws away what was read ahead, so it reads little ahead; and a
+    partition that goes on waits for the fetch that is under way, so that one is short."""
+    own = _of_group(group, name) | {
+        "queued.max.messages.kbytes": DELAY_READ_AHEAD_KBYTES,
+        "max.partition.fetch.bytes": DELAY_FETCH_BYTES,
+        "fetch.wait.max.ms": DELAY_FETCH_WAIT_MS,
+    }
+    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(own)))
+
+
+def _of_group(group: str, name: str) -> dict[str, Any]:
+    return QUIET | {
+        "group.id": group,
+        "client.id": name,
+        "partition.assignment.strategy": "roundrobin",
+        "session.timeout.ms": SESSION_TIMEOUT_MS,
+        "heartbeat.interval.ms": 1_000,
+        "auto.offset.reset": "earliest",
+        "enable.auto.commit": False,
+        "enable.auto.offset.store": False,
+        "reconnect.backoff.max.ms": 1_000,
+        "fetch.error.backoff.ms": 100,
+        "queued.min.messages": READ_AHEAD_RECORDS,
+        "queued.max.messages.kbytes": READ_AHEAD_KBYTES,
+        "fetch.queue.backoff.ms": FETCH_AGAIN_MS,
+    }
+
+
+def read_place(message: Message) -> tuple[str, int, int]:
+    """(topic, partition, offset) of a record that was read; the library's types allow None, which only errors have."""
+    topic, partition, offset = message.topic(), message.partition(), message.offset()
+    if topic is None or partition is None or offset is None:
+        raise ValueError("a message without a topic, partition or offset is an error event, not a record")
+    return topic, partition, offset
+
+
+def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> Consumer:
+    """A reader of everything in `topics`, from the beginning on and for ever, in no group. Raises `Unavailable`."""
+    own = QUIET | {
+        "group.id": "unused",
+        "auto.offset.reset": "earliest",  # where records were deleted meanwhile
+        "enable.auto.commit": False,
+        "reconnect.backoff.max.ms": 1_000,
+    }
+    consumer = Consumer(KafkaAccess.of(kafka).client(own))
+    try:
+        found = consumer.list_topics(timeout=timeout_s).topics
+    except KafkaException as error:
+        consumer.close()
+        raise Unavailable(f"no Kafka broker answers at {kafka} within {timeout_s:g} s") from error
+    consumer.assign(
+        [
+            TopicPartition(topic, partition, OFFSET_BEGINNING)
+            for topic in topics
+            if topic in found
+            for partition in found[topic].partitions
+        ]
+    )
+    return consumer
+
+
+class MockBroker:
+    """librdkafka's in-process broker, for the demo only: it forgets everything when this process ends.
+
+    It cannot create topics on request, but does so when a producer asks about them: name all that will be used.
+    """
+
+    def __init__(self, topics: Sequence[str]) -> None:
+        self._topics = topics
+        self._owner: Producer | None = None
+
+    def start(self) -> str:
+        """Returns the bootstrap address on loopback."""
+        self._owner = Producer({"test.mock.num.brokers": 1, "log_level": 2, "bootstrap.servers": "unused"})
+        metadata = self._owner.list_topics(timeout=10)
+        for topic in self._topics:
+            self._owner.list_topics(topic, timeout=10)
+        broker = next(iter(metadata.brokers.values()))
+        return f"{broker.host}:{broker.port}"
+
+    def stop(self) -> None:
+        self._owner = None

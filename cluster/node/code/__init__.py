@@ -1,0 +1,1 @@
+"""The handlers of a node: their sources, labels and renames."""

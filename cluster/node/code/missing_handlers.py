@@ -1,0 +1,76 @@
+"""Handlers that no node has: the tasks that wait for them, and their renames (shell).
+
+A rename holds on every node at once, as it stands in the replicated limits, and for what still comes under the old name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from quorate.cluster.engine.members.missing_handlers import ParkedSeen, waiting_for_nobody
+from quorate.cluster.engine.tables.limits import Verb
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import refuse_rename, subject_of
+from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.views import HandlersView, RenameView, WaitingView
+
+
+class MissingHandlers:
+    """Thread-safe. `seen()`: what this node's reader knows of the parked topic. `own`: the handlers of this node."""
+
+    def __init__(
+        self,
+        others: OtherNodes,
+        changes: OperatorChanges,
+        *,
+        own: Collection[str],
+        rules: Callable[[], OperatorRules],
+        seen: Callable[[], ParkedSeen],
+    ) -> None:
+        self._others, self._changes = others, changes
+        self._own, self._rules, self._seen = own, rules, seen
+
+    def is_known(self, handler: str) -> bool:
+        return handler in self._own or self._others.directory().has(handler)
+
+    def seen(self) -> ParkedSeen:
+        """For the others: what they need no number of is left out."""
+        seen = self._seen()
+        return replace(seen, tasks={name: count for name, count in seen.tasks.items() if not self.is_known(name)})
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """`missing_handler`: tasks of the whole cluster that wait for a handler that no node has."""
+        return {"missing_handler": sum(self._waiting()[0].values())}
+
+    def shown(self, view: HandlersView) -> HandlersView:
+        """With what is known here."""
+        waiting, is_all = self._waiting()
+        return replace(
+            view,
+            waiting=tuple(WaitingView(handler=name, tasks=count) for name, count in waiting.items()),
+            is_all_waiting=is_all,
+            renames=tuple(
+                RenameView(old=one.old, new=one.new, who=one.who, at_ms=one.at_ms)
+                for _, one in sorted(self._rules().renames.items())
+            ),
+        )
+
+    def rename(self, old: str, new: str, *, who: str, timeout_s: float) -> None:
+        """`new` "": not any more. Raises `Refused`, `Unavailable`. Safe to repeat."""
+        if not new:
+            while (found := self._rules().renames.get(old)) is not None:  # two, if they were made at the same moment
+                self._changes.limit(Verb.RESUME, subject_of(old, found.new), None, who=who, timeout_s=timeout_s)
+            return
+        known = {*self._others.directory().readers, *self._own}
+        if why := refuse_rename(self._rules().renames, old, new, known):
+            raise Refused(why)
+        self._changes.limit(Verb.PAUSE, subject_of(old, new), None, who=who, timeout_s=timeout_s)
+
+    def _waiting(self) -> tuple[dict[str, int], bool]:
+        seen = [self._seen(), *(news.parked for news in self._others.news())]
+        return waiting_for_nobody(seen, self.is_known, PARTITIONS)

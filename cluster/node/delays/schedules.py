@@ -1,0 +1,63 @@
+"""What applications and operators do to schedules through a node, and what they see of them.
+
+The rules of what makes sense (cron expressions, time zones, handlers) are asked here, before the ledger hears of it.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Sequence
+
+from quorate.cluster.engine.schedules.firing_task import call_of
+from quorate.cluster.engine.schedules.schedule_check import checked
+from quorate.cluster.engine.schedules.schedule_page import page_of
+from quorate.cluster.engine.tables.schedules import SchedulesTable, add, change, overtake
+from quorate.cluster.node.limits.changes import ledger_errors
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.schedule import Schedule, cron_warnings
+from quorate.cluster.values.views import SchedulesPage
+from quorate.consensus import KeyService
+from quorate.consensus import Refused as RefusedByLedger
+
+SHOWS_IT = "quorate schedule list"
+
+_log = logging.getLogger(__name__)
+
+
+class Schedules:
+    """Thread-safe."""
+
+    def __init__(self, keys: KeyService, table: SchedulesTable, submits: Submits) -> None:
+        self._keys, self._table, self._submits = keys, table, submits
+
+    def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
+        wanted = checked(schedule)
+        self._submits.check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
+        for warning in cron_warnings(wanted.cron):
+            _log.warning("cron_step_is_uneven name=%s: %s", wanted.name, warning)
+        command = add(wanted, who or "unknown", is_replacing=is_replacing)
+        with ledger_errors(SHOWS_IT):
+            return bool(self._keys.command(command, timeout_s=timeout_s))
+
+    def change(self, verb: str, name: str, *, key: int, who: str, timeout_s: float) -> None:
+        command = change(verb, name, key, who or "unknown")
+        deadline = time.monotonic() + timeout_s
+        with ledger_errors(SHOWS_IT):
+            self._keys.command(command, timeout_s=timeout_s)
+            if verb == "pause":
+                self._end_firing(name, deadline)
+
+    def _end_firing(self, name: str, deadline: float) -> None:
+        """The leader may have decided to fire `name` before it knew of the pause: the ledger has taken that, or refuses it from now on."""
+        while (state := self._table.get(name)) is not None and state.is_paused:
+            try:
+                self._keys.command(overtake(state), timeout_s=max(0.0, deadline - time.monotonic()))
+            except RefusedByLedger:  # such a decision came first
+                continue
+            return
+
+    def page(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
+        with ledger_errors(SHOWS_IT):
+            self._keys.barrier(timeout_s=timeout_s)  # what was answered by another node is seen here too
+        return page_of(self._table.states(), names, after=after, coming=coming)

@@ -1,0 +1,1 @@
+"""Applying the limits that operators set."""

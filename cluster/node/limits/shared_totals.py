@@ -1,0 +1,73 @@
+"""This node's part of limits over all nodes, such as five runs of a handler in the whole cluster (shell around `fair_shares.py`).
+
+The ledger sees to it that all parts together are never more than the total. This thread asks for more when tasks wait, gives back what
+others are short of, and tells the executor. Without a lease of the ledger nothing more of such handlers starts here: by the time when
+others may get this node's part, its last runs have had some seconds to end.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+
+from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
+from quorate.cluster.engine.tables.totals import RATE, RATE_UNITS, totals_of
+from quorate.cluster.node.limits.held_shares import HeldShares
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import KeyService
+from quorate.executor import Executor, ExecutorError
+
+LOOK_S = 0.05  # while there are totals
+REST_S = 0.5
+TURN_S = 2.0  # of what cannot be divided among the nodes
+
+
+class SharedTotals:
+    def __init__(
+        self, limits: LimitsInForce, keys: KeyService, executor: Executor, *, failed: Callable[[BaseException], None]
+    ) -> None:
+        self._limits, self._executor, self._held = limits, executor, HeldShares(keys)
+        self._in_force: Mapping[str, int] = {}
+        self._thread = WatchedThread("totals", self._run, failed)
+        self.start, self.stop = self._thread.start, self._thread.stop
+
+    def _run(self) -> None:
+        while not self._thread.stopping.wait(LOOK_S if self._in_force else REST_S):
+            totals = {
+                subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)
+                for subject, value in totals_of(self._limits.state()).items()
+            }
+            if totals or self._in_force:
+                try:
+                    self._look(totals)
+                except ExecutorError:  # it stops
+                    return
+
+    def _look(self, totals: Mapping[str, int]) -> None:
+        held = self._held
+        if not held.is_leased():
+            self._tell(dict.fromkeys(totals, 0))
+            return
+        if not held.is_known():
+            return
+        turn = int(time.time() / TURN_S)
+        use = self._executor.use({_handler(subject) for subject in totals})
+        asked: dict[str, Asked] = {}
+        for subject, total in totals.items():
+            queued, running = use[_handler(subject)]
+            used = Used(queued, running, self._in_force.get(subject, 0))
+            if subject.startswith(RATE):  # who has work for it could use all
+                used = Used(total if queued else 0)
+            asked[subject] = ask(total, held.session, held.mine(subject), held.others(subject), used, turn)
+        self._tell({subject: one.limit for subject, one in asked.items()})
+        held.ask(totals, asked)
+
+    def _tell(self, shares: Mapping[str, int]) -> None:
+        if shares != self._in_force:
+            self._limits.share(self._executor, shares)
+            self._in_force = shares
+
+
+def _handler(subject: str) -> str:
+    return subject.partition(":")[2]

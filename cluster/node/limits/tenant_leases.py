@@ -1,0 +1,63 @@
+"""This node's part of the limits for each tenant: leases of the ledger, held while tasks run or are about to (shell).
+
+The ledger takes a thousand names of shared totals. So what is not needed any more is given back at once, and before more is asked for; and
+new names are asked for a few at a time, as a question is refused as a whole.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from quorate.cluster.engine.load.tenant_queues import Allotted
+from quorate.cluster.node.flow.tenant_gate import TenantGate
+from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import KeyService
+
+LOOK_S = 0.05  # while something is here
+REST_S = 0.5
+TURN_S = 2.0  # of what cannot be divided among the nodes
+ROWS_MAX = 300  # of a question
+NEW_MAX = 50
+
+
+class TenantLeases:
+    def __init__(self, gate: TenantGate, keys: KeyService, *, failed: Callable[[BaseException], None]) -> None:
+        self._gate, self._held = gate, HeldShares(keys)
+        self._thread = WatchedThread("tenants", self._run, failed)
+        self.start = self._thread.start
+
+    def stop(self) -> None:
+        self._thread.stopping.set()
+        self._gate.has_news.set()
+        self._thread.stop()
+
+    def _run(self) -> None:
+        rest_s = REST_S
+        while not self._thread.stopping.is_set():
+            self._gate.has_news.wait(rest_s)
+            self._gate.has_news.clear()
+            while self._look() and not self._thread.stopping.is_set():
+                pass
+            rest_s = LOOK_S if self._held.names() else REST_S
+
+    def _look(self) -> bool:
+        """True: the ledger has answered, so there is more to allot."""
+        if not self._held.is_leased():
+            self._gate.close()
+            return False
+        held, turn = self._held, int(time.time() / TURN_S)
+        if not held.is_known():
+            return False
+        return self._ask(
+            self._gate.allot(lambda queues: queues.allot(held.session, held.mine, held.names(), held.others, turn))
+        )
+
+    def _ask(self, allotted: Allotted) -> bool:
+        held, (totals, asked) = self._held, allotted
+        changed = [name for name, one in asked.items() if held.mine(name) != (one.hold, one.wanted)]
+        less = [name for name in changed if asked[name].hold < held.mine(name).held]
+        known = [name for name in changed if held.mine(name) != NOTHING]
+        chosen = less[:ROWS_MAX] or known[:ROWS_MAX] or changed[:NEW_MAX]
+        return held.ask(totals, {name: asked[name] for name in chosen}) and held.is_known()

@@ -1,0 +1,1 @@
+"""This node's membership in the cluster, and what it knows of the other nodes."""

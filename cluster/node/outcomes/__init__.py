@@ -1,0 +1,1 @@
+"""Queries and operator actions on tasks: status, results, history, dead letters and doubts."""

@@ -1,0 +1,91 @@
+"""A node's door to cancellation: keys become unwanted, every node looks, then what runs nowhere is marked (shell).
+
+`tables/cancels.py` says why in this order, `cancels/cancel_answer.py` what is told. A node cut off here leaves unwanted keys behind,
+which run nowhere any more; asked again, at any node, it goes on.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, silent, verdict
+from quorate.cluster.engine.tables.cancels import CancelsTable, unwanted
+from quorate.cluster.node.members.session_names import SessionNames
+from quorate.cluster.node.outcomes.history import TaskHistory
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.task import Cancellation
+from quorate.consensus import ConsensusError, KeyService, NoQuorum, Outcome
+
+LOOK_MAX_S = 3.0  # one call's patience with a silent node; its caller asks again
+PAUSE_S, PAUSE_MAX_S = 0.001, 0.02
+
+_log = logging.getLogger(__name__)
+
+
+class Cancels:
+    """Thread-safe. `name`: of this node."""
+
+    def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
+        self._name, self._keys, self._table, self._history = name, keys, table, history
+
+    def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
+        """Raises `Unavailable`."""
+        deadline = time.monotonic() + timeout_s
+        at_first = self._known(keys)
+        number = self._ask(unwanted(keys, is_forced=is_forced), timeout_s)
+        _log.info("cancelled tasks=%d first=%d is_forced=%s", len(keys), keys[0], is_forced)
+        silent_sessions = []
+        if any(one.outcome in (None, Outcome.CANCELLED) for one in at_first):
+            silent_sessions = self._await_others(number, min(LOOK_MAX_S, timeout_s * 0.7))
+        whose, begun = SessionNames(self._keys, self._name), self._table.state.begun
+        looked_at = self._known(keys)
+        if not silent_sessions:
+            self._mark([one.key for one in looked_at if may_be_marked(one, begun, whose)], deadline)
+        silent_nodes = {whose(session)[0] for session in silent_sessions}
+        return [
+            verdict(one, begun, whose, silent_nodes=silent_nodes, attempt=max(before.attempt, then.attempt))
+            for before, then, one in zip(at_first, looked_at, self._known(keys), strict=True)
+        ]
+
+    def _ask(self, command: Sequence[Any], timeout_s: float) -> int:
+        try:
+            number: int = self._keys.command(command, timeout_s=timeout_s)
+        except NoQuorum as error:
+            raise Unavailable(f"nothing was cancelled: {error}") from error
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"the tasks may or may not have been cancelled, so cancel them again: {error}") from error
+        return number
+
+    def _await_others(self, number: int, timeout_s: float) -> list[int]:
+        """Until all open sessions have looked -> those that have not."""
+        deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
+        while True:
+            open_sessions = [one.number for one in self._keys.sessions() if one.open]
+            left = silent(self._table.state, number, open_sessions)
+            if not left or time.monotonic() >= deadline:
+                return left
+            time.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, PAUSE_MAX_S)
+
+    def _mark(self, keys: Sequence[int], deadline: float) -> None:
+        """What others have claimed or executed meanwhile stays as it is, and shows when it is read."""
+        if not keys:
+            return
+        try:
+            self._keys.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(
+                f"no node will run these tasks, but they are not yet marked as cancelled, so cancel them again: {error}"
+            ) from error
+        self._history.cancelled(keys)
+
+    def _known(self, keys: Sequence[int]) -> list[Known]:
+        claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed
+        high_water = self._keys.high_water()
+        return [
+            Known(key=key, outcome=self._keys.outcome(key), claim=claim, high_water=high_water)
+            for key, claim in zip(keys, claims, strict=True)
+        ]

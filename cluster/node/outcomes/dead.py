@@ -1,0 +1,231 @@
+"""A node's door to dead tasks: looked for in slices of the dead topic, retried or discarded in bulk (shell).
+
+A retry is a new task with a key of its own and `retry_of` in its envelope. It is bound in the ledger to the dead key before it is stored,
+and the dead task is settled after that; so a command that is cut off in between and run again, on any node, finds the same new key, and
+nothing is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead, starts
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.outcomes.result_reader import ResultReader
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.submitting.unique_store import DEAD_VALUE, ToStore, store_bound
+from quorate.cluster.values.dead_record import Settlement, Verb, encode_settlement
+from quorate.cluster.values.envelope import encode_envelope, encode_key
+from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.records import parse_place
+from quorate.cluster.values.task import Submitted
+from quorate.cluster.values.topics import dead_topic
+from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
+from quorate.consensus import ConsensusError, KeyService
+
+_log = logging.getLogger(__name__)
+
+SLICE_S = 3.0  # of one call spent looking
+PAGE_TASKS_MAX = 500
+PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of a message
+ASK_S = 2.0
+COUNTED_KEYS_MAX = 1000  # one by one; of more, a few that are not dead after all do not matter
+RETRY_BOUND_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Slice:
+    found: list[FoundDead]
+    cursor: str
+    looked: int
+    total: int
+
+
+class DeadTasks:
+    """Thread-safe. `producer`: one whose records all replicas acknowledge."""
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        keys: KeyService,
+        results: ResultReader,
+        submits: Submits,
+        producer: TaskProducer,
+    ) -> None:
+        self._kafka, self._topic = kafka, dead_topic(prefix)
+        self._keys, self._results, self._submits, self._producer = keys, results, submits, producer
+        self._lock = threading.Lock()
+        self._counters = {"dead_retried": 0, "dead_discarded": 0}
+
+    def page(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
+        found = self._look(chosen, cursor, limit, timeout_s)
+        views = [one.view if with_arguments else replace(one.view, arguments=None) for one in found.found]
+        return DeadPage(tasks=tuple(views), cursor=found.cursor, looked=found.looked, total=found.total)
+
+    def settle(
+        self, verb: str, chosen: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
+    ) -> SettledPage:
+        """Raises `Refused`, `Unavailable`. What was settled before is left alone, and said to be so where it is named. So is what was
+        submitted since the first page, as the retries of these calls that died again: the cursor carries that time."""
+        if verb not in tuple(Verb):
+            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
+        deadline = time.monotonic() + timeout_s
+        place, _, began = cursor.partition("@")
+        began_ms = int(began) if began.isdecimal() else int(time.time() * 1000)
+        found = self._look(chosen, place, limit, timeout_s, submitted_before_ms=began_ms)
+        done = [
+            SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
+            for one in found.found
+            if one.view.settled
+        ]
+        open_ones = [one for one in found.found if not one.view.settled]
+        if Verb(verb) is Verb.RETRY:
+            done += self._retry(open_ones, who, deadline)
+        else:
+            settled = [(one, 0) for one in open_ones]
+            done += self._settle(Verb.DISCARD, settled, who, deadline)
+        cursor = found.cursor and f"{found.cursor}@{began_ms}"
+        return SettledPage(tasks=tuple(done), cursor=cursor, looked=found.looked, total=found.total)
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """`dead_open`: tasks that no operator has dealt with."""
+        return {**self._counters, "dead_open": self._open_count()}
+
+    def _open_count(self) -> int:
+        count, keys = self._results.dead_open(COUNTED_KEYS_MAX)
+        return sum(map(self._is_dead, keys)) if count <= COUNTED_KEYS_MAX else count
+
+    def _is_dead(self, key: int) -> bool:
+        """By the word of the ledger: the record may be of a run whose task succeeded later."""
+        return self._keys.outcome(key) in FINAL_FAILURES
+
+    def _look(
+        self, chosen: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
+    ) -> _Slice:
+        if chosen.outcome not in ("", *FINAL_FAILURES):
+            raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+        if cursor and parse_place(cursor) is None:
+            raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
+        named = [place for text in chosen.places if (place := parse_place(text)) is not None]
+        if len(named) < len(chosen.places):
+            raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
+        if not self._results.has_read_all_dead(min(timeout_s, ASK_S)):
+            raise Unavailable(
+                "this node has not finished reading the dead-letter queue: try again, or use another node"
+            )
+        self._await_marks(min(timeout_s, ASK_S))
+        until = time.monotonic() + min(SLICE_S, timeout_s / 2)
+        search = DeadSearch(
+            chosen=chosen,
+            limit=max(1, min(limit, PAGE_TASKS_MAX)),
+            outcome_of=lambda key: self._keys.outcome(key) or "",
+            is_settled=self._results.is_settled,
+            submitted_before_ms=submitted_before_ms,
+        )
+        where = starts(self._results.dead_places(chosen.keys), named) if search.is_by_name else None
+        size_bytes, counted = 0, 0
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SLICE_S, timeout_s))) as topic:
+            goes_on = ""
+            for record in topic.records(cursor, where):
+                search.look(record)
+                if len(search.found) > counted:
+                    counted, size_bytes = len(search.found), size_bytes + len(record.value)
+                if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
+                    goes_on = f"{record.partition}:{record.offset + 1}"
+                    break
+            return _Slice(
+                found=list(search.found.values()), cursor=goes_on, looked=topic.looked(goes_on), total=topic.total
+            )
+
+    def _await_marks(self, timeout_s: float) -> None:
+        """So that a task whose death any node has told is dead here too. Without a majority this node shows what it knows."""
+        try:
+            self._keys.barrier(timeout_s=timeout_s)
+        except (ConsensusError, TimeoutError) as error:
+            _log.debug("dead_tasks_without_barrier why=%s", error)
+
+    def _retry(self, found: Sequence[FoundDead], who: str, deadline: float) -> list[SettledView]:
+        views: list[SettledView] = []
+        wanted: list[tuple[FoundDead, str, bytes]] = []
+        for one in found:
+            topic_and_record = self._retriable(one)
+            if isinstance(topic_and_record, str):
+                views.append(SettledView(key=one.view.key, place=one.view.place, error=topic_and_record))
+            else:
+                wanted.append((one, *topic_and_record))
+        until_ms = int((time.time() + RETRY_BOUND_S) * 1000)
+        fresh = self._submits.draw(len(wanted), max(0.1, deadline - time.monotonic()))
+        stored = store_bound(
+            self._keys,
+            self._producer,
+            [
+                ToStore(f"{DEAD_VALUE}{one.view.key}", key, until_ms, topic, record)
+                for key, (one, topic, record) in zip(fresh, wanted, strict=True)
+            ],
+            timeout_s=max(0.1, deadline - time.monotonic()),
+        )
+        settled = []
+        for (one, _, _), result in zip(wanted, stored, strict=True):
+            if result.error is None:
+                settled.append((one, result.key))
+            else:
+                views.append(
+                    SettledView(key=one.view.key, place=one.view.place, new_key=result.key, error=result.error)
+                )
+        return views + self._settle(Verb.RETRY, settled, who, deadline)
+
+    def _retriable(self, one: FoundDead) -> tuple[str, bytes] | str:
+        """Topic and record of its retry, or why there is none."""
+        envelope = one.envelope
+        if envelope is None:
+            return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
+        envelope = replace(envelope, handler=self._submits.new_name(envelope.handler))
+        topic = self._submits.topic_for(envelope.handler, envelope.kind, one.priority, 1)
+        if isinstance(topic, Submitted):
+            return topic.error or topic.code
+        fresh = retry_of_dead(envelope, one.view.key, int(time.time() * 1000))
+        try:
+            return topic, encode_envelope(fresh)
+        except RecordError as error:
+            return str(error)
+
+    def _settle(
+        self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float
+    ) -> list[SettledView]:
+        at_ms = int(time.time() * 1000)
+        records = [
+            (
+                self._topic,
+                encode_key(one.view.key) if one.view.key else b"",
+                encode_settlement(
+                    Settlement(verb=verb, place=one.view.place, who=who or "unknown", at_ms=at_ms, new_key=new_key)
+                ),
+            )
+            for one, new_key in settled
+        ]
+        reasons = self._producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
+        done = sum(reason is None for reason in reasons)
+        with self._lock:
+            self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += done
+        if done:
+            keys = [one.view.key or one.view.place for one, _ in settled]
+            _log.info("dead_tasks_settled verb=%s who=%s count=%d first=%s", verb.value, who, done, keys[0])
+        return [
+            SettledView(
+                key=one.view.key,
+                place=one.view.place,
+                new_key=new_key,
+                error=""
+                if reason is None
+                else f"Kafka did not record the retry or discard ({reason}): run the command again",
+            )
+            for (one, new_key), reason in zip(settled, reasons, strict=True)
+        ]

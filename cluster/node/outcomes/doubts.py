@@ -1,0 +1,202 @@
+"""A node's door to keys in doubt: what the ledger knows of them, what their parked records add, and the operator's word (shell).
+
+A key is in doubt when its check could not tell whether an attempt had its effect. It stays so until an operator has looked: *executed*
+makes it final, *retry* lets it run, without a check. Nothing else moves it; the record waits in the parked topic and holds up no other.
+
+Beside them stand the keys of which more may have happened than should: a run that was marked when another session had its key already.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+from quorate.cluster.engine.outcomes.dead_search import HISTORY, attempt_views
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.values.dead_record import read_attempts
+from quorate.cluster.values.envelope import decode_envelope, decode_key
+from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.parked_record import decode_parked
+from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.topics import parked_topic
+from quorate.cluster.values.views import DoubtsPage, DoubtView, OvertakenPage, OvertakenView, ResolvedView
+from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, NoQuorum, Outcome
+from quorate.consensus import Refused as RefusedByLedger
+
+_log = logging.getLogger(__name__)
+
+PAGE_DOUBTS_MAX = 1000
+LOOK_FOR_TASKS_S = 3.0  # in the parked topic, which may be long; what is not found is left empty
+BARRIER_S = 2.0
+LOGGED_KEYS_MAX = 10
+WORDS = {"executed": Decision.EXECUTED, "retry": Decision.RETRY}
+
+
+class Doubts:
+    """Thread-safe."""
+
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
+        self._kafka, self._topic, self._keys = kafka, parked_topic(prefix), keys
+        self._lock = threading.Lock()
+        self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
+        self._logged = 0  # how many were in doubt when it was last logged
+        self._logged_overtaken = 0
+
+    def page(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
+        deadline = time.monotonic() + timeout_s
+        self._await_ledger(min(BARRIER_S, timeout_s / 2))
+        doubts = self._keys.in_doubt()
+        wanted = sorted(key for key in (set(keys) & doubts.keys() if keys else doubts) if key > after)
+        views = self._views(wanted[:PAGE_DOUBTS_MAX], doubts)
+        if with_tasks and views:
+            views = self._with_tasks(views, min(LOOK_FOR_TASKS_S, max(0.5, deadline - time.monotonic())))
+        more = len(wanted) > PAGE_DOUBTS_MAX
+        return DoubtsPage(doubts=tuple(views), total=len(doubts), next=wanted[PAGE_DOUBTS_MAX - 1] if more else 0)
+
+    def resolve(self, keys: Sequence[int], decision: str, *, who: str, timeout_s: float) -> list[ResolvedView]:
+        """Raises `Refused`, `Unavailable`. Safe to repeat: what was decided so before is no error."""
+        if decision not in WORDS:
+            raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
+        try:
+            decided = set(self._keys.resolve(sorted(set(keys)), WORDS[decision], timeout_s=timeout_s))
+        except NoQuorum as error:
+            raise Unavailable(f"nothing was resolved: {error}") from error
+        except RefusedByLedger as error:
+            raise Refused(f"nothing was resolved: {error}") from error
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(
+                f"the tasks may or may not have been resolved; check with `quorate doubt list`: {error}"
+            ) from error
+        if decided:
+            with self._lock:
+                self.counters[f"doubt_resolved_{decision}"] += len(decided)
+            _log.warning(
+                "doubt_resolved decision=%s who=%s count=%d keys=%s",
+                decision,
+                who or "unknown",
+                len(decided),
+                ",".join(map(str, sorted(decided)[:LOGGED_KEYS_MAX])),
+            )
+        if len(decided) < len(keys):
+            self._await_ledger(BARRIER_S)
+        return [ResolvedView(key=key, error="" if key in decided else self._why_not(key, decision)) for key in keys]
+
+    def watch(self) -> None:
+        """Says aloud when more keys are in doubt than before, and when none is left. By one thread, now and then."""
+        count = self._keys.statistics().in_doubt_count
+        if count > self._logged:
+            _log.error(
+                "keys_in_doubt count=%d: it is unknown whether these tasks took effect; see `quorate doubt list`", count
+            )
+        elif self._logged and not count:
+            _log.info("no_key_in_doubt")
+        self._logged = count
+        self._watch_overtaken()
+
+    def overtaken(self, *, timeout_s: float) -> OvertakenPage:
+        self._await_ledger(min(BARRIER_S, timeout_s / 2))
+        nodes = {session.number: session.node for session in self._keys.sessions()}
+        views = [
+            OvertakenView(
+                key=one.key,
+                session=one.session,
+                node=nodes.get(one.session, ""),
+                attempt=one.attempt,
+                by_session=one.by_session,
+                by_node=nodes.get(one.by_session, ""),
+                by_attempt=one.by_attempt,
+                at_ms=one.at_ms,
+                outcome=self._keys.outcome(one.key) or "",
+            )
+            for one in reversed(self._keys.double_effects())
+        ]
+        return OvertakenPage(overtaken=tuple(views), total=self._keys.statistics().double_effect_count)
+
+    def _watch_overtaken(self) -> None:
+        count = self._keys.statistics().double_effect_count
+        if count > self._logged_overtaken:
+            newest = self._keys.double_effects()[self._logged_overtaken - count :][-LOGGED_KEYS_MAX:]
+            _log.warning(
+                "possible_double_effects count=%d newest=%s: these tasks finished after another session had taken them over; "
+                "see `quorate doubt overtaken`",
+                count,
+                ",".join(str(one.key) for one in newest),
+            )
+        self._logged_overtaken = count
+
+    def _why_not(self, key: int, decision: str) -> str:
+        """Of a key that was not in doubt when its turn came; "" if it is as it was to be."""
+        outcome, claim = self._keys.outcome(key), self._keys.claim_of(key)
+        if outcome is not None:
+            is_so = decision == "executed" and outcome is Outcome.DONE
+            return "" if is_so else f"key {key} is not in doubt: the task has finished as {outcome}"
+        if claim is None:
+            return f"key {key} is not in doubt: no node has claimed it"
+        if claim.state is ClaimState.RELEASED:
+            return "" if decision == "retry" else f"key {key} is no longer in doubt: the task is waiting to run again"
+        return f"key {key} is not in doubt: session {claim.session} has claimed it for attempt {claim.attempt}"
+
+    def _await_ledger(self, timeout_s: float) -> None:
+        """What any node was told is known here too; without a majority, what this node knows."""
+        try:
+            self._keys.barrier(timeout_s=timeout_s)
+        except (ConsensusError, TimeoutError) as error:
+            _log.debug("doubts_without_barrier why=%s", error)
+
+    def _views(self, keys: Sequence[int], doubts: dict[int, Doubt]) -> list[DoubtView]:
+        sessions = {session.number: session for session in self._keys.sessions()}
+        views = []
+        for key in keys:
+            claim = self._keys.claim_of(key)
+            if claim is None:
+                continue  # resolved since
+            session = sessions.get(claim.session)
+            views.append(
+                DoubtView(
+                    key=key,
+                    why=doubts[key].why,
+                    attempt=claim.attempt,
+                    after=claim.after,
+                    session=claim.session,
+                    node="" if session is None else session.node,
+                    session_open=session is not None and session.open,
+                    since_ms=doubts[key].at_ms,
+                )
+            )
+        return views
+
+    def _with_tasks(self, views: list[DoubtView], within_s: float) -> list[DoubtView]:
+        until = time.monotonic() + within_s
+        by_key = {view.key: view for view in views}
+        missing = set(by_key)
+        with TopicSlice(self._kafka, self._topic, timeout_s=within_s) as topic:
+            for record in topic.records(""):
+                task = _parked_task(record, missing, by_key)
+                if task is not None:
+                    by_key[task.key] = task
+                    missing.discard(task.key)
+                if not missing or time.monotonic() >= until:
+                    break
+        return list(by_key.values())
+
+
+def _parked_task(record: StoredRecord, missing: set[int], views: dict[int, DoubtView]) -> DoubtView | None:
+    try:
+        key = decode_key(record.key)
+        if key not in missing:
+            return None
+        envelope = decode_envelope(decode_parked(record.value)[2])
+    except RecordError:
+        return None
+    return replace(
+        views[key],
+        handler=envelope.handler,
+        kind=envelope.kind,
+        arguments=envelope.arguments,
+        submitted_ms=envelope.submitted_ms,
+        attempts=attempt_views(read_attempts(envelope.options.get(HISTORY))),
+    )

@@ -1,0 +1,150 @@
+"""Why does this task not run? Facts are gathered from the parts of the node that know them, and `explanation.py` speaks (shell)."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
+from quorate.cluster.engine.tables.limits import Change, LimitsState
+from quorate.cluster.engine.tables.totals import RATE, TOTAL, tenants_of, totals_of
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.outcomes.history import TaskHistory
+from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
+from quorate.cluster.node.outcomes.tasks import NodeTasks
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.envelope import tenant_of
+from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
+from quorate.consensus import KeyService
+from quorate.executor import Executor, Lane
+
+LONGEST_MAX = 100  # of what runs here, to find the longest of a lane
+RUNS_MAX = 50  # of one task; a handler may be tried for months
+CLOCKS_MS = 60_000  # those of two nodes may differ by so much
+OFFSET_MAX_S = 86_399  # of a time zone
+OPEN = (TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
+
+
+class Explanations:
+    """Thread-safe. `name`: of this node. `lane_for(handler, kind)`: where it is routed now."""
+
+    def __init__(
+        self,
+        name: str,
+        keys: KeyService,
+        executor: Executor,
+        flow: FlowThread,
+        tasks: NodeTasks,
+        delays: DelayLookup,
+        stored: StoredTasks,
+        history: TaskHistory,
+        submits: Submits,
+        others: OtherNodes,
+        *,
+        limits: Callable[[], LimitsState],
+        lane_for: Callable[[str, str], Lane],
+    ) -> None:
+        self._name, self._keys, self._executor, self._flow = name, keys, executor, flow
+        self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
+        self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
+
+    def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
+        """Raises `Refused`, `Unavailable`."""
+        if not 0 < key < 2**63:
+            raise Refused(f"{key} is not a valid task key")
+        if abs(utc_offset_s) > OFFSET_MAX_S:
+            raise Refused(f"utc_offset_s must be between -{OFFSET_MAX_S} and {OFFSET_MAX_S}, not {utc_offset_s}")
+        deadline = time.monotonic() + timeout_s
+        [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
+        facts = TaskFacts(status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._keys.leader() is not None)
+        facts = self._with_record(facts, deadline)
+        runs = self._runs(key, facts.submitted_ms, deadline)
+        if runs and not facts.handler:
+            facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
+        facts = self._with_limits(replace(facts, runs=runs))
+        waits_here = facts.place is not None and facts.place.running_s is None
+        elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
+        return ExplainView(
+            key=key,
+            state=TaskState.WAITING.value if waits_here else status.state.value,
+            handler=facts.handler,
+            submitted_ms=facts.submitted_ms,
+            whys=explain(facts, utc_offset_s),
+            runs=runs,
+            ask=next((news.api for news in self._others.news() if elsewhere and news.name == status.node), ""),
+        )
+
+    def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
+        """What the record of a task says that has not ended, wherever it is."""
+        status = facts.status
+        here = self._flow.envelope(status.key)
+        if here is not None:
+            is_offered = status.state is TaskState.RUNNING
+            place = self._executor.place(status.key, here.handler, here.kind) if is_offered else None
+            each = tenants_of(self._limits()).get(here.handler, 0) if self._flow.tenants.waits(status.key) else 0
+            return replace(facts, handler=here.handler, submitted_ms=here.submitted_ms, place=place, each_tenant=each)
+        if status.due_ms > facts.now_ms:
+            due = self._delays.find({status.key}, max(0.1, deadline - time.monotonic()))[0].get(status.key)
+            return facts if due is None else replace(facts, handler=due.handler, submitted_ms=due.submitted_ms)
+        if status.state not in OPEN:
+            return facts
+        try:
+            found, is_whole = self._stored.find(status.key, max(0.1, deadline - time.monotonic()))
+        except Unavailable:
+            return replace(facts, is_whole=False)
+        if found is None:
+            return replace(facts, is_whole=is_whole)
+        envelope = found.envelope
+        backlog = None if found.is_parked else self._submits.backlog(found.lane)
+        is_aside = found.is_parked and tenant_of(envelope.options)
+        return replace(
+            facts,
+            handler=envelope.handler,
+            submitted_ms=envelope.submitted_ms,
+            lane=found.lane,
+            backlog=backlog,
+            each_tenant=tenants_of(self._limits()).get(envelope.handler, 0) if is_aside else 0,
+        )
+
+    def _with_limits(self, facts: TaskFacts) -> TaskFacts:
+        limits, handler, key = self._limits(), facts.handler, facts.status.key
+        lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
+        subjects = (f"handler:{handler}", f"lane:{lane}")
+        if facts.place is not None and facts.place.lane is not None:
+            lane = facts.place.lane  # the cluster learns it only from runs that have ended
+        doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
+        return replace(
+            facts,
+            paused=_of(limits.paused.values(), subjects),
+            purged=_of(limits.purged.values(), subjects),
+            is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
+            longest=next((one for one in self._executor.longest(LONGEST_MAX) if one.lane is lane), None),
+            lane_here=self._executor.statistics().lanes.get(lane),
+            since_ms=0 if doubt is None else doubt.at_ms,
+            total=totals_of(limits).get(TOTAL + handler, 0),
+            rate=totals_of(limits).get(RATE + handler, 0),
+        )
+
+    def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:
+        """The newest first. It is looked back to when the task was submitted; if that is not known, until a run of it tells."""
+        chosen = TaskFilter(keys=(key,))
+        try:
+            if not submitted_ms:
+                newest = self._history.page(chosen, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic()))
+                if not newest.runs or not newest.cursor:
+                    return newest.runs
+                submitted_ms = newest.runs[0].submitted_ms
+            chosen = replace(chosen, since_ms=max(0, submitted_ms - CLOCKS_MS))
+            left_s = max(0.5, deadline - time.monotonic())
+            return self._history.page(chosen, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
+        except Unavailable:
+            return ()
+
+
+def _of(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
+    return [change for change in changes if change.subject in subjects]

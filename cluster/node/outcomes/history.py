@@ -1,0 +1,95 @@
+"""A node's door to the history of tasks: what ended is stored once a second, and looked for by whoever asks (shell).
+
+Any node answers for all, as the history stands in Kafka. A call looks at the newest first, for some seconds at most, and says where the
+next one is to go on.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+
+from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, refuse_filter
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
+from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.values.history_block import encode_blocks
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.topics import history_topic
+from quorate.cluster.values.views import HistoryPage, TaskFilter
+
+PARTITION = 0
+SLICE_S = 3.0  # of one call spent looking
+PAGE_RUNS_MAX = 500
+
+_log = logging.getLogger(__name__)
+
+
+class TaskHistory:
+    """Thread-safe. `store` is called about once a second, and after the last run; `is_kept` False: there is none."""
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        producer: TaskProducer,
+        notes: RunNotes,
+        *,
+        node: str,
+        is_kept: bool,
+    ) -> None:
+        self._kafka, self._topic, self._producer, self._notes = kafka, history_topic(prefix), producer, notes
+        self._node, self._is_kept = node, is_kept
+        self._storing = threading.Lock()
+        self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
+
+    def store(self) -> None:
+        """What ended since the last call."""
+        with self._storing:
+            runs, left_out = self._notes.take()
+            self.counters["history_runs"] += len(runs)
+            self.counters["history_left_out"] += left_out
+        for block in encode_blocks(self._node, runs, left_out):
+            self._producer.send(self._topic, [(b"", block)], self._hear, chosen=PARTITION)
+
+    def cancelled(self, keys: Sequence[int]) -> None:
+        """Store these cancellations immediately: a ledger that is rebuilt from Kafka has no other source for them."""
+        self._notes.cancelled(keys)
+        self.store()
+
+    def page(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
+        """Raises `Refused`, `Unavailable`."""
+        refuse_filter(chosen)
+        place = parse_cursor(cursor)
+        if not self._is_kept:
+            return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
+        until = time.monotonic() + min(SLICE_S, timeout_s / 2)
+        search = HistorySearch(chosen=chosen, limit=max(1, min(limit, PAGE_RUNS_MAX)))
+        offset, rows = place or (None, 0)
+        below = offset if offset is None or not rows else offset + 1
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SLICE_S, timeout_s))) as topic:
+            low, end = topic.ends.get(PARTITION, (0, 0))
+            at, goes_on = end if below is None else min(below, end), False
+            for record in topic.newest_first(PARTITION, below):
+                search.look(record, rows if record.offset == offset else None)
+                at = record.offset
+                if search.is_over or search.is_full or time.monotonic() >= until:
+                    goes_on = not search.is_over and search.cursor != f"{low}:0"
+                    break
+        return HistoryPage(
+            runs=tuple(sorted(search.found, key=lambda run: run.ended_ms, reverse=True)),
+            cursor=search.cursor if goes_on else "",
+            looked=end - at if goes_on else end - low,
+            total=end - low,
+            back_to_ms=search.back_to_ms,
+            left_out=search.left_out,
+        )
+
+    def _hear(self, answers: Sequence[Answer]) -> None:
+        """The history is for people who look: what Kafka does not take is not sent again."""
+        for _, reason in answers:
+            if reason is not None:
+                self.counters["history_lost"] += 1
+                _log.debug("history_not_stored why=%s", reason)

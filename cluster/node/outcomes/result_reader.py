@@ -1,0 +1,279 @@
+"""The reader of the topics of results and of dead tasks: each node reads both, and answers from what it read (shell).
+
+Kafka is the store, so results outlive every node; `result_index.py` says what a node remembers of them. What is known of dead tasks (which
+are there, which were dealt with, where the newest stand) serves those who look for them in the topic. A record under `FLOOR_KEY` in the
+results topic is no result: it holds a floor, as the view explains.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence, Set
+from typing import NamedTuple, TypeVar
+
+from quorate.cluster.engine.outcomes.result_index import Found, Newest, ResultIndex, Span, slack_s
+from quorate.cluster.engine.outcomes.settled_dead import SettledDead
+from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.topic_admin import keep_for
+from quorate.cluster.kafka.writing.producer import TaskProducer, read_place, whole_topics_consumer
+from quorate.cluster.values.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.envelope import decode_key, encode_key
+from quorate.cluster.values.errors import RecordError, Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.watched_thread import WatchedThread
+
+ERRORS_MAX = 100_000
+ERRORS_BYTES_MAX = 32 * 1024 * 1024
+FLOOR_KEY = b"floor"
+START_ASK_S = 5.0
+POLL_S = 0.2
+LOOK_EVERY_S = 1.0
+ASK_S = 1.0
+TOLD = 4  # the floor is told this often in the slack that Kafka gives,
+BELIEVED = 2  # and is believed at a start if it is younger than this part: what expired after it stands in Kafka still
+
+Place = tuple[int, int]  # partition and offset
+Answer = TypeVar("Answer")
+_log = logging.getLogger(__name__)
+
+
+class _Floor(NamedTuple):
+    """As it was told by some node at this time."""
+
+    at_ms: int = 0
+    floor: int = 0
+
+
+class _Death(NamedTuple):
+    reason: str
+    place: Place
+    classes: tuple[str, ...]
+
+
+class ResultReader:
+    """Thread-safe. `producer`: one whose records all replicas acknowledge. `handed_out(timeout_s)`: above all keys that were ever handed
+    out, by the word of a majority; None: it did not answer."""
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        results_topic: str,
+        dead_topic: str,
+        producer: TaskProducer,
+        *,
+        ttl_s: float,
+        handed_out: Callable[[float], int | None],
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        self._kafka, self._results_topic, self._dead_topic = kafka, results_topic, dead_topic
+        self._producer, self._ttl_s, self._slack_ms = producer, ttl_s, int(slack_s(ttl_s) * 1000)
+        self._handed_out = handed_out
+        self._ends = TopicEnds(kafka, [results_topic, dead_topic])
+        self._lock = threading.Lock()
+        self._news = threading.Condition(self._lock)
+        self._fetching = threading.Lock()
+        self._read: dict[tuple[str, int], int] = {}  # (topic, partition) -> all below is in the view
+        self._view = ResultIndex(ttl_s)
+        self._errors: Newest[_Death] = Newest(
+            lambda item: len(item.reason), items_max=ERRORS_MAX, bytes_max=ERRORS_BYTES_MAX
+        )
+        self._settled = SettledDead()
+        self._knows_missed = False  # what was deleted before this node could read it is known to the view
+        self._believes_floors = True
+        self._floor = _Floor()  # the newest that was told
+        self._told_ms = 0
+        self._look_at_s = 0.0
+        self._thread = WatchedThread("results", self._run, failed)
+        self.start, self.stop = self._thread.start, self._thread.stop
+
+    def find(self, key: int) -> Found:
+        with self._lock:
+            return self._view.find(key, _now_ms())
+
+    def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
+        """What stands in these spans, as `find` told of each key. What Kafka did not give in time is left out."""
+        deadline = time.monotonic() + timeout_s
+        if not self._fetching.acquire(timeout=timeout_s):  # one reading at a time bounds what it costs
+            return {}
+        try:
+            with TopicSlice(self._kafka, self._results_topic, timeout_s=timeout_s) as topic:
+                return self._fetched(topic, wanted, deadline)
+        except Unavailable as error:
+            _log.debug("results_not_fetched why=%s", error)
+            return {}
+        finally:
+            self._fetching.release()
+
+    def _fetched(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
+        spans = {span for of_key in wanted.values() for span in of_key}
+        values: dict[int, tuple[int, Found]] = {}  # with the time of each: the newest counts
+        for span in spans:
+            if time.monotonic() >= deadline:
+                unread = {key for key, of_key in wanted.items() if span in of_key}
+                wanted = {key: of_key for key, of_key in wanted.items() if key not in unread}
+                continue
+            place = f"{span.partition}:{span.first}"
+            for record in topic.records(place, {span.partition: span.first}):
+                if record.offset >= span.stop:
+                    break
+                key = int.from_bytes(record.key, "big") if record.key != FLOOR_KEY else 0
+                if key in wanted and record.stored_ms >= values.get(key, (0, None))[0]:
+                    has_expired = self._view.has_expired(record.stored_ms, _now_ms())
+                    found = Found(is_gone=True) if has_expired else Found(record.value)
+                    values[key] = record.stored_ms, found
+        return {key: values[key][1] if key in values else Found(is_gone=True) for key in wanted}
+
+    def error(self, key: int) -> tuple[str, tuple[str, ...]] | None:
+        """Why it is dead, and the classes of what was raised; None: nothing is kept."""
+        with self._lock:
+            found = self._errors.get(key)
+        return None if found is None else (found.reason, found.classes)
+
+    def dead_places(self, keys: Sequence[int]) -> dict[int, Place | None]:
+        """Those of `keys` that stand in the dead topic, and where, unless that was let go."""
+        with self._lock:
+            found = {key: self._errors.get(key) for key in keys if self._settled.knows(key)}
+        return {key: None if one is None else one.place for key, one in found.items()}
+
+    def is_settled(self, key: int, place: str) -> bool:
+        """Of a dead task, or of a dead record that is no task: then its key is 0."""
+        with self._lock:
+            return self._settled.has(key, place)
+
+    def dead_open(self, keys_max: int) -> tuple[int, list[int]]:
+        """How many have a dead record that is open; and which, if they are no more than `keys_max`."""
+        with self._lock:
+            count = self._settled.open_count()
+            return count, self._settled.open_keys() if count <= keys_max else []
+
+    def has_read_all(self, timeout_s: float) -> bool:
+        """True: all that Kafka acknowledged before this call is, or was, in the view. False: not within the time."""
+        return self._has_read({self._results_topic, self._dead_topic}, timeout_s)
+
+    def has_read_all_dead(self, timeout_s: float) -> bool:
+        """The same of the dead topic alone: results may come by the hundred thousand."""
+        return self._has_read({self._dead_topic}, timeout_s)
+
+    def _has_read(self, topics: Set[str], timeout_s: float) -> bool:
+        try:
+            ends = {place: end for place, end in self._ends.read(timeout_s).items() if end > 0 and place[0] in topics}
+        except Unavailable:
+            return False
+        needs_missed = self._results_topic in topics
+        with self._news:
+            return self._news.wait_for(
+                lambda: (
+                    (self._knows_missed or not needs_missed)
+                    and all(self._read.get(place, 0) >= end for place, end in ends.items())
+                ),
+                timeout_s,
+            )
+
+    def _run(self) -> None:
+        if self._patiently(self._ends.read) is None:  # the retention is tried once: Kafka has to be there
+            return
+        reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
+        if reason is not None:
+            self._believes_floors = False  # Kafka may delete results before their time
+            _log.warning("results_kept_as_the_topic_says why=%s", reason)
+        begins, ends = self._patiently(self._ends.begins), self._patiently(self._ends.read)
+        both = [self._results_topic, self._dead_topic]
+        consumer = self._patiently(lambda timeout_s: whole_topics_consumer(self._kafka, both, timeout_s=timeout_s))
+        if begins is None or ends is None or consumer is None:
+            return
+        with self._lock:
+            self._read = dict(begins)
+            self._knows_missed = not any(self._of_results(begins).values())
+        try:
+            while not self._thread.stopping.is_set():
+                first = consumer.poll(POLL_S)
+                messages = [] if first is None else [first, *consumer.consume(500, 0)]
+                with self._news:
+                    for message in messages:
+                        if message.error() is None:
+                            topic, partition, offset = read_place(message)
+                            at_ms, raw_key, value = message.timestamp()[1], message.key(), message.value()
+                            if topic == self._dead_topic:
+                                self._hear_dead((partition, offset), raw_key or b"", value or b"")
+                            elif raw_key == FLOOR_KEY:
+                                self._hear_floor(at_ms, value)
+                            else:
+                                self._hear_result((partition, offset), at_ms, raw_key, value or b"")
+                            self._read[topic, partition] = offset + 1
+                    self._news.notify_all()
+                self._look_after(ends)
+        finally:
+            consumer.close()
+
+    def _patiently(self, ask: Callable[[float], Answer]) -> Answer | None:
+        """As soon as Kafka answers: a topic that was just made has no leader yet, a broker may be busy or away. None: told to stop."""
+        while not self._thread.stopping.is_set():
+            try:
+                return ask(START_ASK_S)
+            except Unavailable as error:
+                _log.info("results_not_read_yet why=%s", error)
+                self._thread.stopping.wait(POLL_S)
+        return None
+
+    def _hear_result(self, place: Place, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
+        try:
+            key = decode_key(raw_key)
+        except RecordError:
+            return
+        self._view.read(*place, at_ms, key, value, _now_ms())
+
+    def _hear_dead(self, place: Place, raw_key: bytes, value: bytes) -> None:
+        one = decode_dead(value)
+        self._settled.read(raw_key, one)
+        if isinstance(one, DeadRecord) and len(raw_key) == 8:  # which goes on telling why, once it is settled
+            self._errors.put(int.from_bytes(raw_key, "big"), _Death(one.reason, place, one.classes))
+
+    def _hear_floor(self, at_ms: int, value: bytes | None) -> None:
+        with contextlib.suppress(RecordError):
+            self._floor = max(self._floor, _Floor(at_ms, decode_key(value)))
+
+    def _look_after(self, ends: Mapping[tuple[str, int], int]) -> None:
+        """Now and then. `ends`: of the topics, when this node began to read."""
+        if time.monotonic() < self._look_at_s:
+            return
+        self._look_at_s = time.monotonic() + LOOK_EVERY_S
+        now_ms = _now_ms()
+        with self._lock:
+            self._view.expire(now_ms)
+        if not all(self._read.get(place, 0) >= end for place, end in self._of_results(ends).items()):
+            return
+        if not self._knows_missed:
+            self._find_missed(now_ms)
+        elif self._view.floor and max(self._told_ms, self._floor.at_ms) < now_ms - self._slack_ms // TOLD:
+            self._told_ms = now_ms
+            record = (FLOOR_KEY, encode_key(self._view.floor))
+            self._producer.send(self._results_topic, [record], _log_untold)
+
+    def _find_missed(self, now_ms: int) -> None:
+        """Kafka has deleted results before this node could read them: of which keys?"""
+        told = self._floor
+        is_believed = self._believes_floors and told.at_ms > now_ms - self._slack_ms // BELIEVED
+        floor = told.floor if is_believed else self._handed_out(ASK_S)
+        if floor is None:
+            return  # no majority: asked again
+        with self._news:
+            self._view.miss_below(floor)
+            self._knows_missed = True
+            self._news.notify_all()
+
+    def _of_results(self, places: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
+        return {place: offset for place, offset in places.items() if place[0] == self._results_topic}
+
+
+def _log_untold(answers: Sequence[tuple[int, str | None]]) -> None:
+    for _, reason in answers:
+        if reason is not None:
+            _log.debug("floor_of_results_not_told why=%s", reason)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,203 @@
+"""Where tasks are, as one node can say: from the ledger, its own hands, and what the others told of theirs (shell)."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import cached_property
+
+from quorate.cluster.engine.members.node_news import decode_news
+from quorate.cluster.engine.outcomes.claim_status import claimed_status
+from quorate.cluster.engine.outcomes.result_index import Found, Span
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.members.session_names import SessionNames
+from quorate.cluster.node.outcomes.result_reader import ResultReader
+from quorate.cluster.node.outcomes.task_reports import TaskReports
+from quorate.cluster.values.owner_record import LedgerLoss
+from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
+from quorate.consensus import Claim, ClaimState, KeyService, Outcome
+from quorate.executor import encode_value
+
+WAIT_POLL_S = 0.001
+RESULT_LAG_S = 2.0  # how long one call waits for the reader of results, which may be a moment behind the marks
+NOTHING = encode_value(None)  # what a handler that returned None stored
+IN_HAND_MAX = 100_000
+NEWS_OLD_S = 10.0  # what a node said before that is no word on its tasks any more
+MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
+NOT_LOOKED_THROUGH = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
+OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
+STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
+
+
+class NodeTasks:
+    """`is_stopping`: callers should not wait for this node."""
+
+    def __init__(
+        self,
+        name: str,
+        keys: KeyService,
+        flow: FlowThread,
+        results: ResultReader,
+        reports: TaskReports,
+        delays: DelayLookup,
+        *,
+        is_stopping: threading.Event,
+        loss: Callable[[], LedgerLoss | None],
+    ) -> None:
+        self._name, self._keys, self._flow = name, keys, flow
+        self._results, self._reports, self._is_stopping = results, reports, is_stopping
+        self._delays, self._loss = delays, loss
+
+    def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
+        deadline = time.monotonic() + timeout_s
+        asked = _Asked(self._keys, self._name)
+        statuses = [self._status(key, asked, with_result, timeout_s) for key in keys]
+        if asked.spans:
+            fetched = self._results.fetch(asked.spans, max(0.1, deadline - time.monotonic()))
+            for place, one in enumerate(statuses):
+                if (found := fetched.get(one.key)) is not None:
+                    statuses[place] = replace(one, result=found.value, is_result_gone=found.is_gone)
+        return self._with_delays(statuses, deadline)
+
+    def _with_delays(self, statuses: list[TaskStatus], deadline: float) -> list[TaskStatus]:
+        """What waits may be delayed, itself or its next attempt: Kafka knows."""
+        wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
+        if not wanted:
+            return statuses
+        found, is_whole = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
+        for place, one in enumerate(statuses):
+            if (due := found.get(one.key)) is not None and one.state in MAY_BE_DELAYED:
+                state = TaskState.DELAYED if one.state is TaskState.WAITING else one.state
+                error = due.error or one.error
+                statuses[place] = replace(one, state=state, due_ms=due.at_ms, when_due=due.when_due, error=error)
+            elif one.state is TaskState.WAITING and not is_whole:
+                statuses[place] = replace(one, error=NOT_LOOKED_THROUGH)
+        return statuses
+
+    def _status(self, key: int, asked: _Asked, with_result: bool, timeout_s: float) -> TaskStatus:
+        outcome = self._keys.outcome(key)
+        if outcome is None:
+            return self._open(key, asked)
+        match STATES.get(outcome, TaskState.DEAD):
+            case TaskState.CANCELLED | TaskState.EXPIRED as state:
+                return TaskStatus(key=key, state=state)
+            case TaskState.DONE:
+                done = TaskStatus(key=key, state=TaskState.DONE)
+                return self._with_result(done, asked, timeout_s) if with_result else done
+            case _:
+                error = self._results.error(key)
+                if error is None and self._knows_all(asked, timeout_s):
+                    error = self._results.error(key)
+                reason, classes = error or ("the reason is no longer stored", ())
+                return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
+
+    def _with_result(self, done: TaskStatus, asked: _Asked, timeout_s: float) -> TaskStatus:
+        found = self._results.find(done.key)
+        if found == Found():
+            if not self._knows_all(asked, timeout_s):
+                return done
+            found = self._results.find(done.key)
+        if found.spans:
+            asked.spans[done.key] = found.spans
+            return done
+        value = NOTHING if found == Found() else found.value
+        return replace(done, result=value, is_result_gone=found.is_gone)
+
+    def _knows_all(self, asked: _Asked, timeout_s: float) -> bool:
+        if asked.knows_all is None:
+            asked.knows_all = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
+        return asked.knows_all
+
+    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+        """-> and the keys of those that are not executed. A few steps for each of these, none for the others."""
+        ended, open_keys = self._keys.tally(keys)
+        asked, claims = _Asked(self._keys, self._name), self._keys.claims_among(open_keys)
+        in_hand = asked.elsewhere.keys() | self._flow.in_hand(IN_HAND_MAX)
+        unclaimed = in_hand.intersection(open_keys) - {claim.key for claim in claims}
+        states = Counter(self._state(claim, asked) for claim in claims)
+        states[TaskState.RUNNING] += len(unclaimed)
+        known = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
+        counts = TaskCounts(
+            done=ended[Outcome.DONE],
+            dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
+            cancelled=ended[Outcome.CANCELLED],
+            expired=ended[Outcome.EXPIRED],
+            in_doubt=states[TaskState.IN_DOUBT],
+            retrying=states[TaskState.RETRYING],
+            running=states[TaskState.RUNNING],
+            waiting=len(open_keys) - known,
+        )
+        return counts, open_keys
+
+    def _state(self, claim: Claim, asked: _Asked) -> TaskState:
+        node, is_open = asked.whose(claim.session)
+        waiting = TaskStatus(key=claim.key, state=TaskState.WAITING)
+        return claimed_status(waiting, claim, is_open=is_open, node=node, why="").state
+
+    def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """Those still open."""
+        deadline = time.monotonic() + timeout_s
+        pause_s = WAIT_POLL_S
+        open_keys = list(keys)
+        while True:
+            done = self._keys.executed(open_keys)
+            open_keys = [key for key, is_done in zip(open_keys, done, strict=True) if not is_done]
+            if not open_keys or time.monotonic() >= deadline or self._is_stopping.is_set():
+                return open_keys
+            time.sleep(min(pause_s, max(0.0, deadline - time.monotonic())))
+            pause_s = min(pause_s * 1.25, 0.1)
+
+    def output(self, key: int) -> OutputView | None:
+        text = self._reports.output(key)
+        return None if text is None else OutputView(key=key, node=self._name, text=text)
+
+    def _open(self, key: int, asked: _Asked) -> TaskStatus:
+        status = self._in_hand(key, asked)
+        claim = self._keys.claim_of(key)
+        if claim is None:
+            return status
+        node, is_open = asked.whose(claim.session)
+        why = asked.whys.get(key, "") if claim.state is ClaimState.IN_DOUBT else ""
+        return claimed_status(status, claim, is_open=is_open, node=node, why=why)
+
+    def _in_hand(self, key: int, asked: _Asked) -> TaskStatus:
+        if self._flow.is_running(key):
+            told = self._reports.progress(key)
+            progress = None if told is None else ProgressView(done=told.done, total=told.total, note=told.note)
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._name, progress=progress)
+        if key in asked.elsewhere:
+            node, progress = asked.elsewhere[key]
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
+        if (loss := self._loss()) is not None and loss.had_ended(key):
+            return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
+        is_unknown = key >= self._keys.high_water()
+        return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
+
+
+class _Asked:
+    """What one call has to look up at most once, and only if one of its keys needs it."""
+
+    def __init__(self, keys: KeyService, own_name: str) -> None:
+        self._keys = keys
+        self.whose = SessionNames(keys, own_name)
+        self.knows_all: bool | None = None
+        self.spans: dict[int, Sequence[Span]] = {}
+
+    @cached_property
+    def whys(self) -> dict[int, str]:
+        return {key: doubt.why for key, doubt in self._keys.in_doubt().items()}
+
+    @cached_property
+    def elsewhere(self) -> dict[int, tuple[str, ProgressView | None]]:
+        """What the other nodes said lately that they have in hand."""
+        found: dict[int, tuple[str, ProgressView | None]] = {}
+        for age_s, status in self._keys.peer_status().values():
+            if age_s < NEWS_OLD_S:
+                news = decode_news(status)
+                found |= dict.fromkeys(news.in_hand, (news.name, None))
+                found |= {key: (news.name, progress) for key, progress in news.progress.items()}
+        return found

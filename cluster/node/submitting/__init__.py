@@ -1,0 +1,1 @@
+"""Accepting new tasks: keys, deduplication and backpressure."""

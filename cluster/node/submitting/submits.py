@@ -1,0 +1,363 @@
+"""A node's door for new tasks: each is refused in a sentence, or gets a key and a topic and is stored (shell).
+
+What can be said of many tasks at once is said once: a call mostly has one handler, one kind and one priority, so that handler, lane and
+room are looked up per combination, and a task costs its encoding and its delivery report. Tasks with a `unique` value go the longer way of
+`unique_store.py`. Delayed ones are stored on the delay tiers instead of in their lane, and count in no backlog until they are due.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from operator import attrgetter
+from typing import NamedTuple
+
+from quorate.cluster.engine.load.admission import Admission, LaneBacklog, LaneLoad
+from quorate.cluster.engine.load.tenants import Tenants
+from quorate.cluster.engine.members.call_check import other_function, refuse_call
+from quorate.cluster.engine.members.handler_directory import HandlerDirectory
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.submitting.key_blocks import KeyBlocks
+from quorate.cluster.node.submitting.unique_store import UNIQUE_VALUE, ToStore, store_bound
+from quorate.cluster.values.delay_tiers import tier_s
+from quorate.cluster.values.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.envelope import KEY_MAX, encode_key
+from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.guarantees import guarantee_options
+from quorate.cluster.values.refusals import encode_new_task, refuse_key, refuse_names, refuse_options, unique_until_ms
+from quorate.cluster.values.task import NewTask, Submitted
+from quorate.cluster.values.timing import WhenDue, times_of
+from quorate.cluster.values.topics import DUE, PRIORITIES, delay_topic, task_topic
+from quorate.consensus import ConsensusError, KeyService
+from quorate.executor import Guarantee, Handler
+from quorate.executor.payload import CallShape, call_shape
+
+RESERVE_KEYS_MAX = 65_536
+BARRIER_S = 2.0
+_TENANT = attrgetter("tenant")
+_FUNCTION = attrgetter("handler", "module")
+PROMPT_RECORDS_MAX = 16  # a call with so few does not wait for others to travel with
+
+
+class _Decided(NamedTuple):
+    """Where tasks of one sort are stored, and with which options. `topic` "": each on a delay tier, by when it is due."""
+
+    topic: str
+    options: Mapping[str, str]
+
+
+class Submits:
+    """Thread-safe. `guarantee`: the cluster's default. `lane_for`: where (handler, kind) is stored. `max_backlog_s` may change at any time.
+    `safe_producer`: one whose records all replicas acknowledge. `may_draw(timeout_s)`: whether new keys may be given out yet."""
+
+    def __init__(
+        self,
+        prefix: str,
+        keys: KeyService,
+        producer: TaskProducer,
+        prompt_producer: TaskProducer,
+        safe_producer: TaskProducer,
+        *,
+        handlers: Mapping[str, Handler],
+        guarantee: Guarantee,
+        lane_for: Callable[[str, str], str],
+        max_backlog_s: Callable[[], float],
+        directory: Callable[[], HandlerDirectory],
+        rules: Callable[[], OperatorRules],
+        may_draw: Callable[[float], bool] = lambda _timeout_s: True,
+    ) -> None:
+        self._prefix, self._keys = prefix, keys
+        self._producer, self._prompt_producer, self._safe_producer = producer, prompt_producer, safe_producer
+        self._blocks, self._may_draw = KeyBlocks(keys), may_draw
+        self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
+        self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
+        self._lock = threading.Lock()
+        self._admission, self._tenants = Admission(), Tenants()
+        self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
+        self._taken: Counter[str] = Counter()
+        self.backlog_ms = 0  # when it was seen last
+
+    def backlog_seen(self, records: Mapping[str, int], loads: Iterable[Mapping[str, LaneLoad]]) -> None:
+        """By lane: what Kafka holds now, and what each node says of its slots."""
+        with self._lock:
+            self._admission.looked(records, loads)
+            self.backlog_ms = int(time.time() * 1000)
+
+    def backlog(self, lane: str) -> LaneBacklog:
+        with self._lock:
+            return self._admission.backlog(lane)
+
+    def taken(self) -> Mapping[str, int]:
+        """How many tasks of each handler this node has stored."""
+        with self._lock:
+            return self._taken.copy()
+
+    def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
+        """Raises `Unavailable` when keys are needed and no majority answers."""
+        deadline = time.monotonic() + timeout_s
+        tasks = self._behind_others(self._renamed(tasks))
+        decided = self._decide(tasks)
+        is_behind = self._is_behind(tasks, timeout_s)
+        answers = [self._refusal(task, one, is_behind) for task, one in zip(tasks, decided, strict=True)]
+        wanted = sum(1 for task, no in zip(tasks, answers, strict=True) if no is None and not task.key)
+        fresh = iter(self._draw(wanted, max(0.0, deadline - time.monotonic())))
+        now = time.time() * 1000
+        records: list[tuple[str, bytes, bytes]] = []
+        places: list[int] = []
+        unique: dict[int, ToStore] = {}
+        for place, (task, one) in enumerate(zip(tasks, decided, strict=True)):
+            if answers[place] is not None:
+                continue
+            assert isinstance(one, _Decided), "else it was refused"
+            key = task.key or next(fresh)
+            try:
+                topic, value, due_ms = self._record(task, one, now)
+            except RecordError as error:
+                answers[place] = Submitted(key=key, error=str(error), code="too-large")
+                continue
+            if task.unique:
+                until_ms = unique_until_ms(task, due_ms)
+                unique[place] = ToStore(UNIQUE_VALUE + task.unique, key, until_ms, topic, value)
+                continue
+            records.append((topic, encode_key(key), value))
+            places.append(place)
+            answers[place] = Submitted(key=key)
+        left_s = max(0.1, deadline - time.monotonic())
+        producer = self._prompt_producer if len(records) <= PROMPT_RECORDS_MAX else self._producer
+        for place, reason in zip(places, producer.produce_many(records, timeout_s=left_s), strict=True):
+            if reason is not None:
+                key = (answers[place] or tasks[place]).key
+                sentence = f"Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
+                answers[place] = Submitted(key=key, error=sentence, code="unavailable")
+        if unique:
+            self._store_unique(unique, answers, max(0.1, deadline - time.monotonic()))
+        answered = [answer for answer in answers if answer is not None]
+        self._count(tasks, answered)
+        return self._with_warnings(tasks, answered)
+
+    def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
+        warnings = {
+            (handler, module): warning
+            for handler, module in set(map(_FUNCTION, tasks))
+            if module and (warning := other_function(handler, module, self._modules(handler)))
+        }
+        if not warnings:
+            return answers
+        return [
+            replace(one, warning=warnings.get(_FUNCTION(task), "")) for task, one in zip(tasks, answers, strict=True)
+        ]
+
+    def _modules(self, handler: str) -> set[str]:
+        own = self._handlers.get(handler)
+        return {*self._directory().modules.get(handler, ()), *([] if own is None else [own.module])}
+
+    def _count(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
+        with self._lock:
+            for task, answer in zip(tasks, answers, strict=True):
+                if answer.error is None and not answer.was_bound:
+                    self._taken[task.handler] += 1
+
+    def reserve(self, count: int, *, timeout_s: float) -> range:
+        if not 1 <= count <= RESERVE_KEYS_MAX:
+            raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {RESERVE_KEYS_MAX}")
+        try:
+            return self._keys.reserve(count, timeout_s=self._may_give_keys(timeout_s))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve keys: {error}") from error
+
+    def topic_for(self, handler: str, kind: str, priority: str, count: int) -> str | Submitted:
+        """Where `count` tasks of this sort are to be stored now, or why they are not taken."""
+        return self._refuse_names(handler, priority) or self._decide_topic(
+            self._lane_for(handler, kind), priority, count
+        )
+
+    def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
+        """Raises `Refused` for tasks that no node would take at any time."""
+        handler = self.new_name(handler)
+        refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, ())
+        if refused is not None:
+            raise Refused(refused.error or refused.code)
+        guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
+
+    def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
+        """Topic and record of a task that this node stores by itself, or why it is not taken now."""
+        [task] = self._renamed([task])
+        [decided] = self._decide([task])
+        refusal = self._refusal(task, decided, self._is_behind([task], BARRIER_S))
+        if refusal is not None:
+            return refusal
+        assert isinstance(decided, _Decided), "else it was refused"
+        try:
+            return self._record(task, decided, time.time() * 1000)[:2]
+        except RecordError as error:
+            return Submitted(key=task.key, error=str(error), code="too-large")
+
+    def draw(self, count: int, timeout_s: float) -> list[int]:
+        """Fresh keys. Raises `Unavailable`."""
+        return self._draw(count, timeout_s)
+
+    def _record(self, task: NewTask, decided: _Decided, now: float) -> tuple[str, bytes, int]:
+        """Topic, record, and when it is due, `now` if it is not delayed; by the wall clock, in ms. Raises `RecordError`."""
+        due_ms, expires_ms = times_of(task, now)
+        is_limited = task.handler in self._rules().tenants
+        value = encode_new_task(task, decided.options, int(now), expires_ms, is_limited=is_limited)
+        if due_ms is None:
+            return decided.topic, value, int(now)
+        queue = DUE if task.when_due == WhenDue.RUN else task.priority
+        topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
+        return topic, encode_delayed(Delayed(due_ms, queue, value)), due_ms
+
+    def _store_unique(self, unique: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float) -> None:
+        stored = store_bound(self._keys, self._safe_producer, list(unique.values()), timeout_s=timeout_s)
+        for (place, asked), one in zip(unique.items(), stored, strict=True):
+            if one.error is not None:  # under the caller's own key: it may ask again, here or elsewhere
+                answers[place] = Submitted(key=asked.key, error=one.error, code="unavailable")
+            else:
+                answers[place] = Submitted(key=one.key, was_bound=one.was_bound)
+        good = [one for one in stored if one.error is None]
+        with self._lock:
+            self.counters["unique_bound"] += sum(not one.was_bound for one in good)
+            self.counters["unique_met"] += sum(one.was_bound for one in good)
+            self.counters["unique_stored_again"] += sum(one.is_again for one in good)
+
+    def _decide(self, tasks: Sequence[NewTask]) -> list[_Decided | Submitted]:
+        """What is done with each task, as far as all of its sort have it in common: a place, or a refusal."""
+        lanes = {pair: self._lane_for(*pair) for pair in {(task.handler, task.kind) for task in tasks}}
+        sorts = [
+            (
+                task.handler,
+                lanes[task.handler, task.kind],
+                task.priority,
+                task.guarantee,
+                bool(task.delay_s or task.at_ms),
+                call_shape(task.arguments),
+                task.unsure,
+            )
+            for task in tasks
+        ]
+        counts = {sorts[0]: 1} if len(sorts) == 1 else Counter(sorts)
+        decided = {sort: self._decide_sort(*sort, count) for sort, count in counts.items()}
+        return [decided[sort] for sort in sorts]
+
+    def _decide_sort(
+        self,
+        handler: str,
+        lane: str,
+        priority: str,
+        wanted: str,
+        is_delayed: bool,
+        call: CallShape | None,
+        unsure: tuple[str, ...],
+        count: int,
+    ) -> _Decided | Submitted:
+        refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
+        if refused is not None:
+            return refused
+        topic = "" if is_delayed else self._decide_topic(lane, priority, count)
+        if isinstance(topic, Submitted):
+            return topic
+        try:
+            return _Decided(topic, guarantee_options(self._handlers.get(handler), self._guarantee, wanted))
+        except Refused as refused:
+            return Submitted(key=0, error=str(refused), code="invalid")
+
+    def new_name(self, handler: str) -> str:
+        """Under which its tasks run: another one if no node has it and operators have renamed it."""
+        rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
+        return handler if rename is None else rename.new
+
+    def _renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
+        if not self._rules().renames:
+            return tasks
+        names = {name: self.new_name(name) for name in {task.handler for task in tasks}}
+        return [
+            task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
+            for task in tasks
+        ]
+
+    def _behind_others(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
+        """At low priority what a tenant submits beyond its part."""
+        if not any(map(_TENANT, tasks)):
+            return tasks
+        sorts = Counter(
+            (task.tenant, self._lane_for(task.handler, task.kind))
+            for task in tasks
+            if task.tenant and task.priority == "normal"
+        )
+        ahead: dict[tuple[str, str], int] = {}
+        with self._lock:
+            for (tenant, lane), count in sorts.items():
+                seen = self._admission.backlog(lane)
+                task_s = seen.mean_s / seen.slots if seen.slots else 0.0
+                ahead[tenant, lane] = self._tenants.admit(tenant, lane, count, task_s, time.monotonic())
+        placed: list[NewTask] = []
+        for task in tasks:
+            sort = task.tenant, self._lane_for(task.handler, task.kind)
+            if sort in ahead and task.priority == "normal":
+                ahead[sort] -= 1
+                task = task if ahead[sort] >= 0 else replace(task, priority="low")
+            placed.append(task)
+        return placed
+
+    def _refuse_names(self, handler: str, priority: str) -> Submitted | None:
+        if handler in self._handlers and priority in PRIORITIES:
+            return None
+        return refuse_names(handler, priority, {*self._handlers, *self._directory().readers})
+
+    def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
+        own = self._handlers.get(handler)
+        versions = {*self._directory().parameters(handler), *([] if own is None else [own.parameters])}
+        reason = None if call is None else refuse_call(handler, versions, call, unsure)
+        return None if reason is None else Submitted(key=0, error=reason, code="invalid")
+
+    def _decide_topic(self, lane: str, priority: str, count: int) -> str | Submitted:
+        with self._lock:
+            retry_after_s = self._admission.admit(lane, count, self._max_backlog_s())
+            backlog_s = self._admission.backlog(lane).seconds
+        if retry_after_s is not None:
+            error = (
+                f"lane {lane} has {backlog_s:,.0f} s of work waiting, the limit is {self._max_backlog_s():,.0f} s: "
+                f"submit again in {retry_after_s:,.0f} s"
+            )
+            return Submitted(key=0, error=error, code="resource-exhausted", retry_after_s=retry_after_s)
+        return task_topic(self._prefix, lane, priority)
+
+    def _refusal(self, task: NewTask, decided: _Decided | Submitted, is_behind: bool) -> Submitted | None:
+        if isinstance(decided, Submitted):
+            return Submitted(key=task.key, error=decided.error, code=decided.code, retry_after_s=decided.retry_after_s)
+        refused = refuse_options(task, time.time() * 1000)
+        return refused or refuse_key(task.key, self._keys.high_water(), is_behind=is_behind)
+
+    def _is_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
+        """Others may have handed out keys of these that this node has not heard of, and cannot hear of now."""
+        if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._keys.high_water():
+            return False
+        try:
+            self._keys.barrier(timeout_s=min(BARRIER_S, timeout_s))
+        except (ConsensusError, TimeoutError):
+            return True
+        return False
+
+    def _draw(self, count: int, timeout_s: float) -> list[int]:
+        if count == 0:
+            return []
+        deadline = time.monotonic() + timeout_s
+        if not self._may_draw(timeout_s):
+            raise Unavailable(
+                "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
+            )
+        try:
+            return self._blocks.draw(count, timeout_s=max(0.0, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
+
+    def _may_give_keys(self, timeout_s: float) -> float:
+        """-> what is left of the time. Raises `TimeoutError`."""
+        deadline = time.monotonic() + timeout_s
+        if not self._may_draw(timeout_s):
+            raise TimeoutError("a quorum has not yet confirmed that this cluster owns the Kafka topics")
+        return max(0.0, deadline - time.monotonic())

@@ -1,0 +1,1 @@
+"""Which cluster owns the topics, and rebuilding a lost ledger from them."""

@@ -1,0 +1,114 @@
+"""Rebuilds a new or restored ledger from what Kafka still has, before the cluster reads its first task (shell).
+
+Results show which tasks are done, the dead-letter topic which are dead, and the history adds tasks that returned
+nothing, were cancelled or expired. The first mark of a key is final, so the order of the sources is their priority: a
+task can have a dead record and still have succeeded later. Each step can be repeated, and by several nodes at once.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from heapq import nlargest
+from itertools import islice, pairwise
+
+from pyroaring import BitMap64
+
+from quorate.cluster.engine.life.run_rules import ABANDONED
+from quorate.cluster.engine.outcomes.dead_search import is_task
+from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.span_reader import newest_key
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.values.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.history_block import EndedRun, HistoryBlock, decode_block
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.owner_record import LedgerLoss
+from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.topics import dead_topic, history_topic, keyed_topics, results_topic, topics_by_group
+from quorate.consensus import KeyService, Outcome
+
+ASK_S = 8.0
+RESERVE_KEYS = 1 << 20
+MARK_KEYS = 4096
+RANGES_MAX = 2000  # of queued keys, in an owner record
+KEY_BYTES = 8
+
+_log = logging.getLogger(__name__)
+
+
+class LedgerRebuild:
+    """Rebuilds the ledger from Kafka. It is not thread-safe.
+
+    Its methods raise `Unavailable`, `ConsensusError` or `TimeoutError`, after which the caller starts again.
+    """
+
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
+        self._kafka, self._prefix, self._keys = kafka, prefix, keys
+
+    def newest_key(self) -> int:
+        """Return the highest key that Kafka knows of, or 0. This reads all topics."""
+        in_history = max((block.key_max for block in self._history()), default=0)
+        return max(in_history, newest_key(self._kafka, keyed_topics(self._prefix), timeout_s=ASK_S))
+
+    def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
+        """Skip all old keys, and mark those whose outcome Kafka knows. `unique_since_ms` is as in `Owner`."""
+        below = self.newest_key() + 1
+        while (missing := below - self._keys.high_water()) > 0:
+            self._keys.reserve(min(RESERVE_KEYS, missing))
+        queued = self._queued()
+        ended = {outcome: BitMap64() for outcome in Outcome}  # DONE comes first, and CANCELLED after DEAD
+        ended[Outcome.DONE].update(_keys_of(record.key for record in self._records(results_topic(self._prefix))))
+        for record in self._records(dead_topic(self._prefix)):
+            if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := is_task(record.key, dead)):
+                ended[Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD].add(key)
+        for run in self._runs(unique_since_ms):
+            # Without its dead record an operator could not retry the task, so a queued one runs again instead.
+            is_unsafe = run.state in (Outcome.DEAD, Outcome.ABANDONED) and run.key in queued
+            if run.state in ended and run.key > 0 and not is_unsafe:
+                ended[Outcome(run.state)].add(run.key)
+        for outcome, keys in ended.items():
+            old = (key for key in keys if 0 < key < below)
+            while some := list(islice(old, MARK_KEYS)):
+                self._keys.execute(some, outcome=outcome)
+            queued -= keys
+        counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in ended.items())
+        _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
+        return LedgerLoss(now_ms, below, covering_ranges(queued, RANGES_MAX))
+
+    def _queued(self) -> BitMap64:
+        """Return the keys of all records whose offsets are not committed."""
+        found = BitMap64()
+        for group, topics in topics_by_group(self._prefix).items():
+            with OpenRecords(self._kafka, topics, group=group, timeout_s=ASK_S) as records:
+                found.update(_keys_of(key for piece in records.read() for key, _ in piece))
+        return found
+
+    def _runs(self, since_ms: int) -> Iterator[EndedRun]:
+        for block in self._history():
+            if block.first_ms >= since_ms:
+                with suppress(RecordError):
+                    yield from block.runs()
+
+    def _history(self) -> Iterator[HistoryBlock]:
+        for record in self._records(history_topic(self._prefix)):
+            with suppress(RecordError):
+                yield decode_block(record.value)
+
+    def _records(self, topic: str) -> Iterator[StoredRecord]:
+        with TopicSlice(self._kafka, topic, timeout_s=ASK_S) as whole:
+            yield from whole.records("")
+
+
+def _keys_of(raw_keys: Iterable[bytes | None]) -> Iterator[int]:
+    return (int.from_bytes(raw, "big") for raw in raw_keys if raw is not None and len(raw) == KEY_BYTES)
+
+
+def covering_ranges(keys: Sequence[int] | BitMap64, ranges_max: int) -> tuple[int, ...]:
+    """Return at most `ranges_max` ranges, as `first, stop, ...`, that cover the ascending `keys` most tightly."""
+    if not keys:
+        return ()
+    gaps = ((left + 1, right) for left, right in pairwise(keys) if right > left + 1)
+    widest = sorted(nlargest(ranges_max - 1, gaps, key=lambda gap: gap[1] - gap[0]))
+    return (min(keys), *(bound for gap in widest for bound in gap), max(keys) + 1)

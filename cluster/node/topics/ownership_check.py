@@ -1,0 +1,41 @@
+"""Predicts whether a node that is not running would be refused its topics. It changes nothing (shell)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.cluster.engine.members.takeover import why_no_takeover
+from quorate.cluster.engine.tables.cancels import CancelsTable
+from quorate.cluster.engine.tables.labels import LabelsTable
+from quorate.cluster.engine.tables.limits import LimitsTable
+from quorate.cluster.engine.tables.schedules import SchedulesTable
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
+from quorate.cluster.node.topics.topics_owner import IDENTITY, has_given_keys, host_of
+from quorate.cluster.values.settings import NodeSettings
+from quorate.consensus import ConsensusError, StoredLedger
+
+
+def why_refused(settings: NodeSettings) -> str:
+    """Return the error that the node would exit with, or "" if none is certain. Raises `Unavailable`."""
+    topic = TopicOwner(settings.kafka_access, settings.prefix)
+    owner, ledger = topic.read(create=False), _stored(settings.data_dir / "ledger")
+    members = {settings.listen, *settings.peers} if ledger is None else set(ledger.members)
+    if ledger is None:
+        # A node with an empty directory may get the owner's ledger from its peers.
+        if len(members) > 1 and (owner is None or not owner.nodes or not members.isdisjoint(owner.nodes)):
+            return ""
+    elif owner is None:
+        if has_given_keys(ledger.high_water):
+            return ""
+    elif (identity := ledger.binding(IDENTITY)) is not None and f"{identity.until_ms:x}" == owner.cluster:
+        return ""
+    if owner is None and not topic.were_used():
+        return ""
+    return why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+
+
+def _stored(directory: Path) -> StoredLedger | None:
+    try:
+        return StoredLedger(directory, [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable()])
+    except ConsensusError:
+        return None

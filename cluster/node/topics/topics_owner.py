@@ -1,0 +1,208 @@
+"""Makes sure that the topics belong to this cluster before the node reads or changes them (shell).
+
+A cluster has an identity in its ledger, and records it in the owner topic with the addresses of its nodes. If another
+identity is recorded there, either two clusters were given the same prefix or this cluster has lost its ledger.
+`engine/members/takeover.py` decides which. In the first case the node exits. In the second it rebuilds the ledger
+(`ledger_rebuild.py`) and only then records the new owner, so an interrupted takeover starts again.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Collection
+
+from quorate.cluster.engine.members.takeover import UNOWNED, ForeignTopics, owner_is_running, why_no_takeover
+from quorate.cluster.kafka.topics.topic_owner import PARTITION, TopicOwner
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
+from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
+from quorate.cluster.values.errors import SettingsError, Unavailable
+from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import ConsensusError, KeyService
+from quorate.executor.loopback import is_loopback
+
+IDENTITY = "cluster:identity"  # the value whose binding holds it
+LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes
+OF_ONE_LIFE = (IDENTITY, LOST)
+IDENTITY_BITS = 61
+READERS_S = 8.0  # Kafka notices after six seconds that a node was killed
+AGAIN_S = 0.2
+NODES_EVERY_S = 1.0
+STORE_S = 10.0
+
+_log = logging.getLogger(__name__)
+
+
+def host_of(addresses: Collection[str]) -> str:
+    """Return the name of this machine if the addresses are loopback addresses, which every machine has, else ""."""
+    return socket.gethostname() if any(map(is_loopback, addresses)) else ""
+
+
+def has_given_keys(high_water: int) -> bool:
+    """Return whether a ledger has reserved keys for tasks. Its identity takes a few, but fewer than a block."""
+    return high_water > BLOCK_KEYS_MIN
+
+
+class TopicsOwner:
+    """Settles the ownership of the topics, and then keeps the recorded node addresses current.
+
+    `confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
+    `begin(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
+    `is_ours` is set after that, and allows new keys. `loss` describes the last takeover, if there was one.
+    """
+
+    def __init__(
+        self,
+        settings: NodeSettings,
+        keys: KeyService,
+        producer: TaskProducer,
+        *,
+        confirmed: Callable[[], None],
+        begin: Callable[[int], None],
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        self._settings, self._keys, self._producer = settings, keys, producer
+        self._topic = TopicOwner(settings.kafka_access, settings.prefix)
+        self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, keys)
+        self._confirmed, self._begin = confirmed, begin
+        self._is_recorded = True  # False: Kafka does not let this node use the owner topic
+        self._recorded_nodes: list[str] = []  # as this node last saw them while it was the leader
+        self.is_ours = threading.Event()
+        self.is_rebuilding = False
+        self.loss: LedgerLoss | None = None
+        self._thread = WatchedThread("topics-owner", self._run, failed)
+        self.start, self.stop = self._thread.start, self._thread.stop
+
+    def _run(self) -> None:
+        if not self._repeat(self._is_settled, AGAIN_S):
+            return
+        self.is_rebuilding = False
+        self._confirmed()
+        if self._repeat(self._has_caught_up, AGAIN_S):
+            bound = self._keys.binding(LOST)
+            self._begin(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
+            self.is_ours.set()
+            if self._is_recorded:
+                self._repeat(self._record_nodes, NODES_EVERY_S)
+
+    def _repeat(self, step: Callable[[], bool], every_s: float) -> bool:
+        """Call `step` until it returns True. Return False if the node stops first."""
+        while not self._thread.stopping.is_set():
+            try:
+                if step():
+                    break
+            except (Unavailable, ConsensusError, TimeoutError) as error:
+                _log.debug("owner_of_topics_unknown why=%s", error)
+            self._thread.stopping.wait(every_s)
+        return not self._thread.stopping.is_set()
+
+    def _has_caught_up(self) -> bool:
+        self._keys.barrier()
+        return True
+
+    def _is_settled(self) -> bool:
+        """Return whether the topics are this cluster's. False means to look again. Raises `ForeignTopics`."""
+        try:
+            owner = self._topic.read()
+        except SettingsError as error:
+            _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._topic.topic, error)
+            self._is_recorded = False
+            return True
+        cluster = self._known() or self._identity()
+        if owner is None and not self._has_foreign_tasks():
+            self._write(cluster, self._settings.name, _now_ms(), None)
+            owner = self._topic.read()
+        elif owner is None or owner.cluster != cluster:
+            self._take_over(cluster, owner)
+            owner = self._topic.read()
+        if owner is None or owner.cluster != cluster:
+            return False
+        self.loss = owner.loss
+        return True
+
+    def _known(self) -> str:
+        """Return the cluster's identity as far as the local replica knows it, or ""."""
+        bound = self._keys.binding(IDENTITY)
+        return "" if bound is None else f"{bound.until_ms:x}"
+
+    def _identity(self) -> str:
+        """Return the identity that a quorum has agreed on. The first node to ask chooses it."""
+        self._keys.barrier()
+        if not self._known():
+            [key] = self._keys.reserve(1)
+            until_ms = 1 << IDENTITY_BITS | secrets.randbits(IDENTITY_BITS)  # never expires, and differs by cluster
+            self._keys.confirm(IDENTITY, self._keys.bind(IDENTITY, key, until_ms).key)
+        return self._known()
+
+    def _has_foreign_tasks(self) -> bool:
+        """Return whether topics without an owner record were used with another ledger.
+
+        They may also be this cluster's own, from before its upgrade from version 0.1.
+        """
+        if not self._topic.were_used():
+            return False
+        if self._settings.take_over_topics == UNOWNED:
+            return True  # also after an interrupted takeover, which has already reserved and marked keys
+        self._keys.barrier()
+        if self._keys.statistics().executed_count:
+            return False
+        if not has_given_keys(self._keys.high_water()):
+            return True
+        newest = self._rebuild.newest_key()
+        self._keys.barrier()
+        return newest >= self._keys.high_water()
+
+    def _take_over(self, cluster: str, owner: Owner | None) -> None:
+        """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
+        settings, members = self._settings, self._keys.members()
+        why = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+        if not why and self._topic.has_readers(READERS_S):
+            why = owner_is_running(settings.prefix, owner)
+        if self._topic.read() != owner:
+            return
+        if why:
+            raise ForeignTopics(why)
+        _log.warning(
+            "topics_taken_over topic=%s from=%s: this cluster has a new ledger and is rebuilding it from Kafka; "
+            "`quorate status` lists what is lost",
+            self._topic.topic,
+            "unknown" if owner is None else owner.node,
+        )
+        self.is_rebuilding = True
+        loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
+        if loss.below > 1:
+            self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
+        self._write(cluster, settings.name, loss.at_ms, owner, loss)
+
+    def _record_nodes(self) -> bool:
+        """On the leader, record the addresses of the nodes if they have changed. This step is never finished."""
+        nodes = self._keys.nodes()
+        if self._keys.leader() != self._settings.listen:
+            self._recorded_nodes = []
+        elif nodes != self._recorded_nodes:
+            cluster, owner = self._known(), self._topic.read(create=False)
+            if owner is not None and owner.cluster != cluster:
+                raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
+            if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
+                self._recorded_nodes = nodes
+            else:
+                self._write(cluster, owner.node, owner.at_ms, owner)
+        return False
+
+    def _write(self, cluster: str, node: str, at_ms: int, after: Owner | None, loss: LedgerLoss | None = None) -> None:
+        """Append an owner record. Only reading the topic again shows whether it counts."""
+        place, host = NOBODY if after is None else after.place, host_of(self._keys.members())
+        record = encode_owner(cluster, node, at_ms, place, nodes=self._keys.nodes(), host=host, loss=loss)
+        is_answered = threading.Event()
+        self._producer.send(self._topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)
+        is_answered.wait(STORE_S)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
