@@ -35,9 +35,8 @@ CLAIMED = "claimed"  # option: this copy was parked by a claimed task
 EXPIRES = "expires_ms"  # option, and a duty: wall clock from which on no run of it begins
 GUARANTEE = "guarantee"  # option: what the submit asked for, where the handler would not give it anyway
 ASKED = "asked"  # option of a renamed task whose attempts must not be promised less: what its submit asked for, "" for nothing
-TENANT = (
-    "tenant"  # option: whose task it is, as a digest; only where a limit for each tenant held when it was submitted
-)
+TENANT = "tenant"  # option: the digest of the tenant ID, wherever the record has no header that names its queue
+FAILURES = "failures"  # option of a retry: rule -> how many attempts failed under it
 TRACE = "trace"  # option: the `traceparent` of the span that submitted it
 METADATA = "metadata"  # option: `NewTask.metadata`
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments

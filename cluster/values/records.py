@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Sequence
 from typing import NamedTuple
+
+from quorate.cluster.values.queues import QueueId
 
 PartitionId = tuple[str, int]  # topic and number
 
@@ -15,30 +18,52 @@ class Span(NamedTuple):
     stop: int
 
 
-class RecordPlace(NamedTuple):
-    """Where records are read. `priority`: or the queue of what is due. `assignment` numbers the ownership of the partition: only it may
-    complete their offsets. `is_near`: they stand in a partition of the delay tiers, and fired on this node instead of going to `topic`."""
+class Source(enum.Enum):
+    """Where a dispatched record came from, and so where it is completed or given back."""
 
-    lane: str
-    priority: str
+    INDEX = "index"  # a partition that this node owns
+    TIER = "tier"  # a delay tier that this node owns; the task is due
+    LOAN = "loan"  # another node's partition
+
+
+class RecordPlace(NamedTuple):
+    """The queue and the origin of dispatched records.
+
+    `assignment` identifies one period of ownership, or one loan. Offsets are only completed within it.
+    """
+
+    queue: QueueId
     topic: str
     partition: int
     assignment: int
-    is_near: bool = False
+    source: Source = Source.INDEX
+
+    @property
+    def origin(self) -> tuple[Source, int]:
+        """The assignment or loan, regardless of the queue."""
+        return self.source, self.assignment
 
 
 class RawRecords(NamedTuple):
-    """Of one place, a column for each field. `claim_below`: records of a lower offset may have begun under a former owner. `stored_s`:
-    when the first was stored, by the monotonic clock of this machine; 0: it does not matter. `assigned_s`: when this
-    node got the partition, by the same clock."""
+    """Dispatched records of one queue, as columns. Each offset is later either completed or given back, exactly once.
+
+    Attributes:
+        place: Their queue and origin.
+        keys: The Kafka keys.
+        values: The envelopes.
+        offsets: The offsets, ascending.
+        must_claim: Whether to claim the tasks even if their guarantee does not require it.
+        suspect_below: Records below this offset may have been running when a previous owner died. They are claimed.
+        stored_s: When the first record was stored, on this machine's monotonic clock, or 0 if unknown.
+    """
 
     place: RecordPlace
-    keys: Sequence[bytes | None]
-    values: Sequence[bytes | None]
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
     offsets: Sequence[int]
-    claim_below: int = 0
+    must_claim: bool = False
+    suspect_below: int = 0
     stored_s: float = 0.0
-    assigned_s: float = 0.0
 
 
 PLACE_CHARACTERS_MAX = 30

@@ -147,6 +147,13 @@ class NodeSettings:
             between=(1.0, YEAR_S),
         ),
     )
+    cache_mb: int = field(
+        default=256,
+        metadata=about(
+            "Megabytes of memory for the arguments of queued tasks. Beyond that, they are read from Kafka again when needed.",
+            between=(8, 1_000_000),
+        ),
+    )
     join: bool = field(
         default=False,
         metadata=about(

@@ -1,0 +1,92 @@
+"""A checkpoint: the unfinished tasks of a partition, so that a new owner need not read its whole backlog again.
+
+The owner writes checkpoints into the partition itself, so they are truncated and deleted together with the records that
+they describe. The metadata of the committed offset points to the latest one. A checkpoint only says that certain
+offsets are finished, which stays true, so an outdated one is harmless.
+
+Layout of each record: `QC`, a version byte, then msgpack `[id, piece, pieces, bytes]`. The bytes of all pieces form the
+zlib-compressed msgpack array `[position, finished_bytes, [[queue, since_ms, record_bytes, offsets], ...]]`, where
+`offsets` is a portable 64-bit roaring bitmap.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgpack
+from pyroaring import BitMap64
+
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.log_record import CHECKPOINT_MAGIC, decode_queue
+from quorate.cluster.values.queues import INDEX_BYTES_MAX, QueueId
+
+HEAD = CHECKPOINT_MAGIC + b"\x01"
+PIECE_BYTES = 500_000
+
+
+class OpenOffsets(NamedTuple):
+    """The unfinished tasks of one queue. `since_ms` is the age of the oldest, and `record_bytes` their mean size."""
+
+    queue: QueueId
+    since_ms: int
+    record_bytes: int
+    offsets: BitMap64
+
+
+class Checkpoint(NamedTuple):
+    """All tasks below `position` are finished, except for those in `queues`.
+
+    `finished_bytes` estimates the size of the finished records that lie behind the oldest unfinished one.
+    """
+
+    position: int
+    finished_bytes: int
+    queues: Sequence[OpenOffsets]
+
+
+class Piece(NamedTuple):
+    """One record of a checkpoint. `id` is a random number that all of its pieces share."""
+
+    id: int
+    number: int
+    total: int
+    data: bytes
+
+
+def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]:
+    """Return the values of the records to write."""
+    rows = [[*one[:3], one.offsets.serialize()] for one in checkpoint.queues]
+    data = zlib.compress(msgpack.packb([checkpoint.position, checkpoint.finished_bytes, rows]), 1)
+    parts = [data[start : start + PIECE_BYTES] for start in range(0, len(data), PIECE_BYTES)]
+    return [HEAD + msgpack.packb([checkpoint_id, number, len(parts), part]) for number, part in enumerate(parts)]
+
+
+def decode_piece(value: bytes) -> Piece:
+    """Raises `RecordError` for anything but a piece of a known version."""
+    try:
+        fields = msgpack.unpackb(value[len(HEAD) :]) if value.startswith(HEAD) else None
+    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
+        raise RecordError(f"the checkpoint record is damaged: {type(error).__name__}") from error
+    match fields:
+        case [int(checkpoint_id), int(number), int(total), bytes(data)] if 0 <= number < total:
+            return Piece(checkpoint_id, number, total, data)
+    raise RecordError("the record is not a checkpoint of a known version")
+
+
+def decode_checkpoint(pieces: Sequence[Piece]) -> Checkpoint:
+    """Join all pieces of a checkpoint, each given once and in any order. Raises `RecordError`."""
+    try:
+        inflater = zlib.decompressobj()
+        data = inflater.decompress(b"".join(piece.data for piece in sorted(pieces)), 2 * INDEX_BYTES_MAX)
+        if not inflater.eof:
+            raise ValueError("incomplete")
+        position, finished_bytes, rows = msgpack.unpackb(data)
+        queues = [
+            OpenOffsets(decode_queue(queue), int(since_ms), int(size), BitMap64.deserialize(offsets))
+            for queue, since_ms, size, offsets in rows
+        ]
+        return Checkpoint(int(position), int(finished_bytes), queues)
+    except Exception as error:  # zlib, msgpack and pyroaring raise several unrelated classes
+        raise RecordError(f"the checkpoint is damaged: {type(error).__name__}") from error
