@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news
-from quorate.cluster.engine.tables.drains import drained_nodes, shown_drain
+from quorate.cluster.engine.tables.drains import drained_nodes
 from quorate.cluster.engine.tables.labels import LabelsTable, routing_labels
-from quorate.cluster.engine.tables.limits import Change, LimitsState, Verb
-from quorate.cluster.engine.tables.renames import ARROW, rename_in
-from quorate.cluster.engine.tables.totals import shown_subject
+from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.kafka.lane_consumer import LaneConsumer
+from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.cluster.node.machine import look_around
 from quorate.cluster.node.members.drain import Drain
 from quorate.cluster.node.submitting.submits import Submits
@@ -24,7 +23,6 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
     BacklogView,
-    ChangeView,
     LabelView,
     LanesView,
     LaneView,
@@ -190,13 +188,7 @@ class NodeViews:
         ]
 
     def limits(self) -> LimitsView:
-        state = self._limits()
-        return LimitsView(
-            numbers=_changes(state.numbers.values()),
-            paused=_changes(change for change in state.paused.values() if rename_in(change) is None),
-            purged=_changes(state.purged.values()),
-            history=_changes(state.history),
-        )
+        return limits_view(self._limits())
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         stored = self._stored()
@@ -224,18 +216,6 @@ class NodeViews:
             _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
             for one in list(self._executor.reasons())[-REASONS_MAX:]
         )
-
-
-def _changes(changes: Iterable[Change]) -> tuple[ChangeView, ...]:
-    return tuple(_view(ChangeView, one, **_words(one)) for one in changes)
-
-
-def _words(change: Change) -> dict[str, str]:
-    """A rename stands as a pause in the table."""
-    if (rename := rename_in(change)) is None:
-        return {"verb": change.verb.value, "subject": shown_drain(shown_subject(change.subject))}
-    verb = "rename" if change.verb is Verb.PAUSE else "unrename"
-    return {"verb": verb, "subject": f"handler:{rename.old}{ARROW}{rename.new}"}
 
 
 def _view(kind: type[View], source: Any, **more: Any) -> View:
