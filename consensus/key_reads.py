@@ -186,6 +186,10 @@ class KeyReads:
         """Return the addresses of the voting and non-voting nodes that this node is connected to."""
         return self._started().replica.raft.library.connected()
 
+    def peer_protocols(self) -> dict[str, int]:
+        """Return the link protocol of each connected node: 1 for Quorate 0.1 and 0.2, and 2 from Quorate 0.3 on."""
+        return self._started().peer_protocols()
+
     def away(self) -> list[str]:
         """Return the addresses of the voting members that this node is not connected to."""
         linked, own = self.linked(), self._started().node

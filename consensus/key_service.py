@@ -26,6 +26,7 @@ from quorate.consensus.ledger.table import Table
 from quorate.consensus.ledger_calls import LedgerCalls, aresult, result
 from quorate.consensus.replica.group_commit import Call
 from quorate.consensus.replica.leases import NOT_HELD
+from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX
 from quorate.consensus.replica.raft_thread import RaftThread
 from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import lock_directory
@@ -90,6 +91,10 @@ class KeyService(KeyCalls, KeyReads):
         on_failure: Called with the exception if a fault stops the service. It runs on the Raft thread and must not
             block.
 
+    Attributes:
+        on_message: A function that receives `(peer, data)` for each message that a peer sends with `send`, or `None` to
+            discard messages. It runs on the Raft thread, so it must not block, and an exception stops the service.
+
     Raises:
         Refused: An argument is invalid.
     """
@@ -120,6 +125,7 @@ class KeyService(KeyCalls, KeyReads):
         self._sync = arguments.member("sync", SyncMode, sync)
         self._tls, self._insecure, self._joining = tls, insecure, joining
         self._tables, self._on_failure, self._bind = tables, on_failure, bind
+        self.on_message: Callable[[str, bytes], None] | None = None
         self._wakeups = WakeupChains()
         self._calls = LedgerCalls(self._send, self._wakeups)
         self._raft: RaftThread | None = None
@@ -156,6 +162,7 @@ class KeyService(KeyCalls, KeyReads):
                 ledger=LedgerMachine(self._tables),
                 wakeups=self._wakeups,
                 on_failure=self._on_failure,
+                on_message=self._deliver,
                 bind=self._bind,
             )
         except BaseException:
@@ -221,6 +228,30 @@ class KeyService(KeyCalls, KeyReads):
             return NOT_HELD
         held = self._raft.replica.lease.held
         return held if held[0] == self._raft.session else NOT_HELD
+
+    def send(self, peer: str, data: bytes) -> None:
+        """Send a message to a connected node's `on_message`, outside the Raft log. This never waits.
+
+        Messages to one peer arrive in order and at most once. A message is dropped silently if there is no connection
+        to the peer, if the peer's version has no messages, or if too much data is already queued.
+
+        Args:
+            peer: The address of a node in `linked`.
+            data: Any bytes, at most 128 KiB.
+
+        Raises:
+            InvalidArgument: The message is not `bytes` or is too long.
+        """
+        if not isinstance(data, bytes):
+            arguments.reject("data", "bytes", data)
+        if len(data) > MESSAGE_BYTES_MAX:
+            raise InvalidArgument(f"the message has {len(data)} bytes, and the limit is {MESSAGE_BYTES_MAX}")
+        if self._raft is not None:
+            self._raft.send(arguments.text("peer", peer), data)
+
+    def _deliver(self, peer: str, data: bytes) -> None:
+        if (on_message := self.on_message) is not None:
+            on_message(peer, data)
 
     def is_executed(self, key: int, *, linearizable: bool = False, timeout_s: float = TIMEOUT_S) -> bool:
         """Return whether a key has been executed.

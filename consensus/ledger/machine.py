@@ -65,6 +65,12 @@ class LedgerMachine:
         _check_foreign(own, tables)
         self._tables = {table.name: table for table in (*own, *tables)}
         self._by_opcode = {opcode: table for table in self._tables.values() for opcode in table.opcodes}
+        self._restricting: list[Any] = [table for table in tables if hasattr(table, "protocol_min")]
+
+    @property
+    def protocol_min(self) -> int:
+        """The oldest link protocol that the tables allow a peer to speak, or 0 if they allow any."""
+        return max([table.protocol_min for table in self._restricting], default=0)
 
     def apply(self, data: bytes, term: int) -> Applied:
         """Bytes that are no entry change nothing but the hash, on every node alike. Raises `NewerEntry` only."""
@@ -88,7 +94,7 @@ class LedgerMachine:
 
     def freeze(self) -> Iterator[tuple[str, bytes]]:
         """The state as of this call, in sections made as they are asked for, by any thread, while entries are applied."""
-        tables = {name: table for name, table in self._tables.items() if table is not self.shares or self.shares}
+        tables = {name: table for name, table in self._tables.items() if not getattr(table, "is_unused", False)}
         versions = {name: table.version for name, table in tables.items()}
         head = bytes(msgpack.packb([FORMAT_VERSION, self.hash, versions]))
         return _sections(head, [(name, table.freeze()) for name, table in tables.items()])

@@ -51,6 +51,10 @@ class Shares:
         """By open session; of one that is not there nothing."""
         return self._open(self._names.get(name, {}))
 
+    @property
+    def is_unused(self) -> bool:
+        return not self
+
     def apply(self, command: list[Any], context: Context) -> Any:
         """-> what this session holds of each."""
         match command:

@@ -39,6 +39,10 @@ class Table(Protocol):
 
     A table must be deterministic so that all members agree: it changes only in `apply` and `load`, and uses no clock,
     randomness or I/O.
+
+    Two optional attributes support rolling upgrades. While `is_unused` is true, the table is left out of snapshots, so
+    that a version without the table can still read them. Once `protocol_min` is raised, peers that speak only an older
+    link protocol are disconnected and refused; see `KeyService.peer_protocols`.
     """
 
     @property

@@ -45,6 +45,10 @@ class StateMachine(Protocol):
         """The next entry will carry the commit index: it need not travel alone."""
         ...
 
+    def on_message(self, peer: str, data: bytes) -> None:
+        """Receive an application message."""
+        ...
+
     def ping(self, peer: str, message: dict[str, Any]) -> None:
         """A "ping" or "pong" has come: they are none of Raft's."""
         ...

@@ -71,6 +71,8 @@ class MessageHandlers:
                     self._campaigns.must_begin = True
             case "ping" | "pong":
                 self._machine.ping(peer, message)
+            case "message":
+                self._machine.on_message(peer, message["data"])
 
     def _adopt_if_newer(self, message: dict[str, Any]) -> bool:
         if message["term"] <= self._library.term:

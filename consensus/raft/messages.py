@@ -48,6 +48,7 @@ FIELDS: dict[str, dict[str, type]] = {
     "apply_command": {"command": bytes},  # and "applied", but not from version 0.1
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
+    "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on
 }
 
 

@@ -22,6 +22,7 @@ from quorate.consensus.config import LedgerConfig
 from quorate.consensus.errors import Refused
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.replica.group_commit import CALLS_MAX, Call
+from quorate.consensus.replica.message_queue import MessageQueue
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import open_storage
@@ -55,6 +56,7 @@ class RaftThread:
         ledger: LedgerMachine,
         wakeups: WakeupChains,
         on_failure: Callable[[BaseException], None],
+        on_message: Callable[[str, bytes], None],
         bind: str | None = None,
     ) -> None:
         self.ledger = ledger
@@ -63,6 +65,7 @@ class RaftThread:
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
         self._held: deque[Call] = deque()  # until every member has reported its version
+        self._messages = MessageQueue()
         self._woken = False
         self._ended = ""  # how, once the thread has ended
         self._stopping = threading.Event()
@@ -92,6 +95,7 @@ class RaftThread:
             config=config,
             ledger=self.ledger,
             sync=sync,
+            on_message=on_message,
         )
         for sentence in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, sentence)
@@ -124,9 +128,20 @@ class RaftThread:
             if self._ended:  # it has looked for calls for the last time, maybe before this one
                 self._refuse_waiting()
                 return
-            if not self._woken:
-                self._woken = True  # a doubled wake is harmless, a lost one waits STEP_S
-                self._links.wake()
+            self._wake()
+
+    def send(self, peer: str, data: bytes) -> None:
+        """Queue an application message, or drop it if the queue is full. Any thread may call this."""
+        self._messages.put(peer, data)
+        self._wake()
+
+    def peer_protocols(self) -> dict[str, int]:
+        return self._links.protocols()
+
+    def _wake(self) -> None:
+        if not self._woken:
+            self._woken = True  # a doubled wake is harmless, a lost one waits STEP_S
+            self._links.wake()
 
     def hand_over(self, successor: str, timeout_s: float) -> bool:
         """Any other thread. False: this node still leads when the time is over."""
@@ -180,7 +195,9 @@ class RaftThread:
                 self.replica.add(call)
         if self._held:
             wait_s = self._release_held(wait_s)
-        self.replica.step(0.0 if not self._calls.empty() else wait_s)
+        for peer, data in self._messages.take():
+            self._links.send_message(peer, data)
+        self.replica.step(0.0 if self._messages or not self._calls.empty() else wait_s)
         if (self.replica.session is not None) != self.has_session.is_set():
             if self.replica.session is not None:
                 self.has_session.set()

@@ -6,8 +6,8 @@ work of snapshots. So the same code runs under `RaftThread` in production and un
 A tick: calls become entries while a leader is known; the log moves one step (raft_node.py); what was applied ends calls.
 Duties of order are in the parts: group_commit.py (a call ends once), durable_log.py (disk before messages), snapshot_job.py (frozen state).
 
-A command that version 0.1 does not have is proposed only when every member has said that it knows it: an older node would answer it with a
-refusal, and its state would differ from then on. Nodes say so with each ping.
+A command that version 0.1 lacks must not reach such a node, which would refuse it and diverge. It is proposed only if
+every member has reported in a ping that it knows the command, or if the ledger itself keeps older nodes out.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import REJOIN
 from quorate.consensus.storage.snapshots import Snapshot
+from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL
 from quorate.consensus.transport.links import Links
 
 PING_EVERY_S = 1.0
@@ -55,6 +56,7 @@ class Replica:
         config: LedgerConfig,
         ledger: LedgerMachine | None = None,
         sync: SyncMode = SyncMode.ALWAYS,
+        on_message: Callable[[str, bytes], None] = lambda _peer, _data: None,
     ) -> None:
         self.node, self.config = node, config
         self.ledger = LedgerMachine() if ledger is None else ledger
@@ -68,6 +70,8 @@ class Replica:
         self.round_trips_ms: dict[str, float] = {}
         self._clock, self._wall, self._links = clock, wall, links
         self._judge = LeaseJudge(config.lease_s + config.lease_margin_s)
+        self.on_message = on_message
+        self._protocol_min = 0
         self._opening = False
         self._renew_at = self._judge_at = self._ping_at = float("-inf")
         start = storage.snapshots.newest()
@@ -131,6 +135,7 @@ class Replica:
         if kind in (REGULAR, MEMBERSHIP):
             entry = command[2:] if kind == REGULAR else command[1:]
             applied = self.ledger.apply(entry, term)
+            self._exclude_old_peers()
             if applied.proposer == self.group.proposer:
                 self.group.answered(applied.seq, applied.answers, self._clock())
             if kind == MEMBERSHIP:
@@ -164,7 +169,9 @@ class Replica:
         self._links.send(peer, {"type": "pong", "at": message["at"]})
 
     def _unknown_to(self, opcode: int) -> ConsensusError | None:
-        """Why this command must not be proposed now."""
+        """Return the reason why this command must not be proposed now, if there is one."""
+        if self._protocol_min >= MESSAGES_PROTOCOL:
+            return None
         members = self.raft.library.members
         known = {**self.peer_opcodes, self.node: self.newest_opcode}
         silent = [member for member in members if member not in known]
@@ -187,6 +194,13 @@ class Replica:
                 f"the snapshot at entry {snapshot.head.last[1]} of {self.node} was written by a version that this program "
                 f"cannot read ({error}): run the version that wrote it, or {REJOIN}"
             ) from error
+        self._exclude_old_peers()
+
+    def _exclude_old_peers(self) -> None:
+        """Enforce the ledger's minimum protocol immediately, before an old follower learns that the entry is committed."""
+        if (protocol := self.ledger.protocol_min) > self._protocol_min:
+            self._protocol_min = protocol
+            self._links.require(protocol)
 
     # -- this node's session, and the leases of all
 

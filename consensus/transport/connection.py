@@ -23,7 +23,7 @@ class ConnectionState(enum.Enum):
 
 
 class Connection:
-    __slots__ = ("deadline", "heard_at", "host", "is_call", "peer", "reader", "state", "stream", "watched")
+    __slots__ = ("deadline", "heard_at", "host", "is_call", "peer", "protocol", "reader", "state", "stream", "watched")
 
     def __init__(
         self, stream: Stream, *, state: ConnectionState, host: str, peer: str, is_call: bool, deadline: float
@@ -35,6 +35,7 @@ class Connection:
         self.is_call = is_call  # dialled by this node; else accepted
         self.deadline = deadline  # of everything before LINKED
         self.heard_at: float | None = None
+        self.protocol = 0  # agreed in the handshake
         self.reader = FrameReader()
         self.watched = 0
 

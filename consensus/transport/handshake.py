@@ -17,7 +17,8 @@ from typing import Any
 from quorate.consensus.transport.frames import FrameError
 
 PROTOCOL_MIN = 1
-PROTOCOL_MAX = 1
+PROTOCOL_MAX = 2  # 1: Quorate 0.1 and 0.2
+MESSAGES_PROTOCOL = 2  # the first with application messages; its nodes also know every built-in opcode
 FORMAT = 2  # of journal, snapshots and entries; 1 were single files without segments
 NAME_LETTERS_MAX = 255
 SENTENCE_LETTERS_MAX = 300
@@ -172,7 +173,8 @@ def _other_version(own: Identity, theirs: Identity) -> Refusal:
     if choose_protocol(own, theirs) is None:
         sentence = (
             f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {theirs.node} "
-            f"{theirs.protocol_min} to {theirs.protocol_max}: upgrade one version at a time"
+            f"{theirs.protocol_min} to {theirs.protocol_max}: upgrade {min(own, theirs, key=_newest).node}, "
+            "one version at a time"
         )
         return Refusal(reason=Reason.PROTOCOL, sentence=sentence[:SENTENCE_LETTERS_MAX])
     sentence = (
@@ -180,6 +182,10 @@ def _other_version(own: Identity, theirs: Identity) -> Refusal:
         "compatible, so upgrade one version at a time"
     )
     return Refusal(reason=Reason.FORMAT, sentence=sentence[:SENTENCE_LETTERS_MAX])
+
+
+def _newest(identity: Identity) -> int:
+    return identity.protocol_max
 
 
 def _identity_from_map(message: dict[str, Any]) -> Identity:

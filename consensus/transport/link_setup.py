@@ -12,6 +12,7 @@ import socket
 import ssl
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 
 from quorate.consensus.transport.certificates import tls_trouble
 from quorate.consensus.transport.connection import Connection, ConnectionState
@@ -77,6 +78,12 @@ class LinkSetup:
     def say(self, who: str, reason: Reason, sentence: str) -> None:
         if self._log_limit.is_worth_a_line(who, reason.value, self._now):
             _log.warning("link_trouble peer=%s reason=%s: %s", who, reason.value, sentence)
+
+    def require(self, protocol: int) -> None:
+        """Refuse peers that do not speak this protocol, including those whose handshake is in progress."""
+        self._own = replace(self._own, protocol_min=protocol)
+        for connection in [one for one in self._welcomed.values() if one.protocol < protocol]:
+            self._leave(connection)
 
     def close(self) -> None:
         for connection in self._unidentified:
@@ -186,7 +193,7 @@ class LinkSetup:
                 if isinstance(verdict, Refusal):
                     self._refuse(connection, verdict, who=f"{message.own.node} at {connection.host}")
                 else:
-                    connection.state = ConnectionState.WELCOMED
+                    connection.state, connection.protocol = ConnectionState.WELCOMED, verdict.protocol
                     self._send(connection, verdict)
             case Welcome() if connection.is_call:
                 answer = judge_welcome(message, self._own, connection.peer, _certified(connection))
@@ -194,7 +201,7 @@ class LinkSetup:
                     self._refuse(connection, answer)
                 else:
                     self._send(connection, answer)
-                    connection.state = ConnectionState.LINKED
+                    connection.state, connection.protocol = ConnectionState.LINKED, message.protocol
             case Confirm() if connection.state is ConnectionState.WELCOMED:
                 connection.state = ConnectionState.LINKED
             case Refusal() if connection.is_call:

@@ -19,7 +19,7 @@ from typing import Any, Protocol
 from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.frames import FRAME_BYTES_MAX, FrameError, FrameWriter
-from quorate.consensus.transport.handshake import Identity, Reason
+from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL, Identity, Reason
 from quorate.consensus.transport.link_setup import LinkSetup
 from quorate.consensus.transport.listener import Listener
 from quorate.consensus.transport.resolver import Resolver
@@ -27,6 +27,7 @@ from quorate.consensus.transport.stream import OUT_BYTES_MAX, READ_BYTES
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 IDLE_S = 3.5  # without a byte from the peer: three pings of the Raft layer did not come
+MESSAGE_BACKLOG_BYTES = OUT_BYTES_MAX // 8  # the rest of a link's buffer is reserved for Raft
 LOOK_S = 0.1  # how exactly deadlines are kept
 AWAY_S = 0.5  # a look that is so late finds silence because this thread did not read: this process was stopped, or its disk was slow
 
@@ -66,6 +67,10 @@ class Links(Protocol):
 
     def forget(self, peer: str) -> None:
         """No longer calls it; an open link is closed."""
+        ...
+
+    def require(self, protocol: int) -> None:
+        """Close the links to peers that speak only an older protocol, and refuse such peers from now on."""
         ...
 
     def receive(self, wait_s: float) -> list[LinkEvent]:
@@ -133,6 +138,21 @@ class SocketLinks:
         if link.stream.unsent_bytes:
             link.watch(self._selector)
         return taken
+
+    def send_message(self, peer: str, data: bytes) -> None:
+        """Send an application message. Drop it if the link is missing or congested, or the peer is too old."""
+        link = self._links.get(peer)
+        if link and link.protocol >= MESSAGES_PROTOCOL and link.stream.unsent_bytes < MESSAGE_BACKLOG_BYTES:
+            self.send(peer, {"type": "message", "data": data})
+
+    def protocols(self) -> dict[str, int]:
+        """Return the protocol of each link, by peer. Any thread may call this."""
+        return {peer: link.protocol for peer, link in self._links.copy().items()}
+
+    def require(self, protocol: int) -> None:
+        self._setup.require(protocol)
+        for link in [link for link in self._links.values() if link.protocol < protocol]:
+            self._lose(link, f"its version is too old for this cluster, which now requires protocol {protocol}")
 
     def dial(self, peer: str) -> None:
         self._setup.dialer.dial(peer, self._clock())

@@ -37,7 +37,7 @@ HELLO = Hello(own=PEER, to="a:1")
 def test_a_node_of_the_same_cluster_is_welcome() -> None:
     assert judge_hello(HELLO, OWN, None) == Welcome(own=OWN, protocol=OWN.protocol_max)
     assert judge_hello(HELLO, OWN, {"quorate:b:1"}) == Welcome(own=OWN, protocol=OWN.protocol_max)
-    assert judge_welcome(Welcome(own=PEER, protocol=1), OWN, "b:1", None) == Confirm()
+    assert judge_welcome(Welcome(own=PEER, protocol=2), OWN, "b:1", None) == Confirm()
 
 
 @pytest.mark.parametrize(
@@ -63,11 +63,11 @@ def test_a_caller_is_refused_by_name(hello: Hello, certified: set[str] | None, r
 @pytest.mark.parametrize(
     ("welcome", "certified", "reason"),
     [
-        (Welcome(own=replace(PEER, cluster="d"), protocol=1), None, Reason.ANOTHER_CLUSTER),
-        (Welcome(own=replace(PEER, node="z:1"), protocol=1), None, Reason.ANOTHER_NODE),
-        (Welcome(own=replace(PEER, format=9), protocol=1), None, Reason.FORMAT),
-        (Welcome(own=PEER, protocol=2), None, Reason.FORMAT),
-        (Welcome(own=PEER, protocol=1), {"quorate:a:1"}, Reason.CERTIFICATE),
+        (Welcome(own=replace(PEER, cluster="d"), protocol=2), None, Reason.ANOTHER_CLUSTER),
+        (Welcome(own=replace(PEER, node="z:1"), protocol=2), None, Reason.ANOTHER_NODE),
+        (Welcome(own=replace(PEER, format=9), protocol=2), None, Reason.FORMAT),
+        (Welcome(own=PEER, protocol=3), None, Reason.FORMAT),
+        (Welcome(own=PEER, protocol=2), {"quorate:a:1"}, Reason.CERTIFICATE),
     ],
 )
 def test_who_was_called_is_refused_by_name(welcome: Welcome, certified: set[str] | None, reason: Reason) -> None:

@@ -1,0 +1,64 @@
+"""The replicated cluster version, which records that the cluster has switched to the task topic (pure).
+
+The version only ever rises. Until it is set, the table is left out of snapshots, so that version 0.2 can read them.
+From then on, nodes of older versions are refused when they connect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import msgpack
+
+from quorate.consensus import CommandRefused, Context
+
+VERSION_OPCODE = 69
+LEGACY_VERSION = 2  # of a cluster that has not switched
+CLUSTER_VERSION = 3
+LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
+
+
+def switch_command() -> list[Any]:
+    """Return the command that raises the cluster version. Applying it again changes nothing."""
+    return [VERSION_OPCODE, CLUSTER_VERSION]
+
+
+class VersionTable:
+    """The ledger table that stores the cluster version. Any thread may read its attributes."""
+
+    name = "cluster_version"
+    version = 1
+    opcodes = (VERSION_OPCODE,)
+
+    def __init__(self) -> None:
+        self.cluster_version = LEGACY_VERSION
+
+    @property
+    def is_switched(self) -> bool:
+        return self.cluster_version >= CLUSTER_VERSION
+
+    @property
+    def is_unused(self) -> bool:
+        return not self.is_switched
+
+    @property
+    def protocol_min(self) -> int:
+        return LINK_PROTOCOL if self.is_switched else 0
+
+    def apply(self, command: list[Any], context: Context) -> int:
+        if command != switch_command():
+            raise CommandRefused(f"this node supports only cluster version {CLUSTER_VERSION}")
+        self.cluster_version = CLUSTER_VERSION
+        return self.cluster_version
+
+    def freeze(self) -> Iterator[bytes]:
+        return iter([bytes(msgpack.packb(self.cluster_version))])
+
+    def load(self, pieces: Sequence[bytes], version: int) -> None:
+        stored = msgpack.unpackb(pieces[0]) if pieces else LEGACY_VERSION
+        if stored > CLUSTER_VERSION:
+            raise ValueError(
+                f"the cluster has version {stored}, but this node supports only {CLUSTER_VERSION}: upgrade this node"
+            )
+        self.cluster_version = stored
