@@ -102,16 +102,12 @@ def restore(
 
 
 def _read(path: Path) -> StoredLedger:
-    from quorate.cluster.engine.tables.cancels import CancelsTable
-    from quorate.cluster.engine.tables.labels import LabelsTable
-    from quorate.cluster.engine.tables.limits import LimitsTable
-    from quorate.cluster.engine.tables.schedules import SchedulesTable
-    from quorate.consensus import StoredLedger, Table
+    from quorate.cluster.engine.tables.all_tables import new_tables
+    from quorate.consensus import StoredLedger
 
     inside = path / "ledger"
-    tables: list[Table] = [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable()]
     try:
-        return StoredLedger(inside if inside.is_dir() else path, tables)
+        return StoredLedger(inside if inside.is_dir() else path, new_tables())
     except ConsensusError as error:
         raise SettingsError(str(error)) from None
 

@@ -49,6 +49,27 @@ def add(
 
 
 member.command("drain")(drain)
+
+
+@member.command("finish-upgrade")
+@asks
+def finish_upgrade(client: Client, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False) -> None:
+    """Finish a rolling upgrade without waiting for old or absent nodes.
+
+    An upgrade finishes automatically once every node runs the new version. Use this command if a node cannot be
+    upgraded now. It cannot be undone: older nodes are refused until they are upgraded.
+    """
+    excluded = client.finish_upgrade(timeout_s)
+    if json_output:
+        print_json({"excluded": excluded})
+    elif excluded:
+        echo(
+            f"the upgrade was finished without {', '.join(excluded)}: keep these nodes stopped until they are upgraded"
+        )
+    else:
+        echo("the upgrade is finished")
+
+
 member.command("promote")(promote)
 member.command("roll")(roll)
 

@@ -102,6 +102,23 @@ class Administration(ABC):
         """
         return self._run(self._talk.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
+    def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
+        """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
+
+        An upgrade finishes automatically once every node runs the new version. Afterward, older nodes are refused until
+        they are upgraded. Stop any that still run.
+
+        Args:
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Returns:
+            The peer addresses of the nodes that were holding up the upgrade.
+
+        Raises:
+            Refused: The leader or the responding node has not been upgraded, or the upgraded voters are not a quorum.
+        """
+        return self._run(self._talk.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
+
     def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
         """Close a dead member's session, so that its tasks are taken over without waiting for its lease.
 

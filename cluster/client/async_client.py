@@ -245,6 +245,10 @@ class AsyncClient:
         """Remove a voting member from the Raft group. See `Client.remove_member`."""
         return await self._run(self._talk.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
+    async def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
+        """Finish a rolling upgrade without waiting for old or absent nodes. See `Client.finish_upgrade`."""
+        return await self._run(self._talk.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
+
     async def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
         """Close a dead member's session. See `Client.session_ended`."""
         await self._run(self._talk.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))

@@ -5,13 +5,14 @@ tasks are (`tasks.py`), shows the parts (`views.py`), and carries out what opera
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.cluster.node.code.handlers import NodeHandlers
 from quorate.cluster.node.code.missing_handlers import MissingHandlers
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.schedules import Schedules
 from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.members.upgrade import Upgrade
 from quorate.cluster.node.outcomes.cancels import Cancels
 from quorate.cluster.node.outcomes.dead import DeadTasks
 from quorate.cluster.node.outcomes.doubts import Doubts
@@ -64,6 +65,7 @@ class AnswerParts:
     handlers: NodeHandlers
     missing: MissingHandlers
     schedules: Schedules
+    upgrade: Upgrade
 
 
 class NodeAnswers:
@@ -308,7 +310,7 @@ class NodeAnswers:
 
     def view(self) -> NodeView:
         """Return this node's status, including its readiness, leader, peers and counters."""
-        return self._by.views.node()
+        return replace(self._by.views.node(), upgrade_waits_for=self._by.upgrade.waits_for())
 
     def machine(self, *, timeout_s: float) -> MachineView:
         """Inspect this node's disk, clock, resource limits and access to Kafka, as `quorate doctor` does.
@@ -489,6 +491,22 @@ class NodeAnswers:
             Unavailable: The change was not confirmed in time.
         """
         return self._by.changes.group(self._by.keys.remove_member, node, timeout_s)
+
+    def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
+        """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
+
+        Args:
+            who: Name of the operator, for the log.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The peer addresses of the nodes that were holding up the upgrade.
+
+        Raises:
+            Refused: The leader has not been upgraded, or the upgraded voters are not a quorum.
+            Unavailable: No quorum responded in time.
+        """
+        return self._by.upgrade.force(who=who, timeout_s=timeout_s)
 
     def add_schedule(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         """Create or replace a schedule. Safe to repeat.

@@ -71,6 +71,7 @@ _TABLE = (
     OperatorCall("Members", "members", MemberView, "members", is_list=True),
     OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
     OperatorCall("RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
+    OperatorCall("FinishUpgrade", "finish_upgrade", None, "excluded", is_list=True, is_change=True),
     OperatorCall("SessionEnded", "session_ended"),
     OperatorCall("Machine", "machine", MachineView, attempt_s=LOOK_S),
     OperatorCall("Lanes", "lanes", LanesView),

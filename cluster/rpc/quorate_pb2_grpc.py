@@ -65,6 +65,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.FromString,
                 _registered_method=True)
+        self.FinishUpgrade = channel.unary_unary(
+                '/quorate.v1.Quorate/FinishUpgrade',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.FromString,
+                _registered_method=True)
         self.SessionEnded = channel.unary_unary(
                 '/quorate.v1.Quorate/SessionEnded',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.SessionEndedRequest.SerializeToString,
@@ -240,6 +245,12 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RemoveMember(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FinishUpgrade(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -435,6 +446,11 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.RemoveMember,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.SerializeToString,
+            ),
+            'FinishUpgrade': grpc.unary_unary_rpc_method_handler(
+                    servicer.FinishUpgrade,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.SerializeToString,
             ),
             'SessionEnded': grpc.unary_unary_rpc_method_handler(
                     servicer.SessionEnded,
@@ -822,6 +838,33 @@ class Quorate:
             '/quorate.v1.Quorate/RemoveMember',
             cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FinishUpgrade(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/FinishUpgrade',
+            cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.FromString,
             options,
             channel_credentials,
             insecure,

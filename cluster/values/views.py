@@ -102,6 +102,7 @@ class NodeView:
         why_not_ready: Why the node is not ready. Empty if it is ready or runs version 0.1.
         ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
             the last week. Otherwise 0.
+        upgrade_waits_for: The peer addresses of the old or absent nodes that keep a rolling upgrade from finishing.
     """
 
     name: str
@@ -127,6 +128,7 @@ class NodeView:
     drain: str = ""
     why_not_ready: str = ""
     ledger_lost_ms: int = 0
+    upgrade_waits_for: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

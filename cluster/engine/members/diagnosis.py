@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from quorate.cluster.engine.members.health import ledger_loss
+from quorate.cluster.engine.members.health import is_upgrade_stalled, ledger_loss, pending_upgrade
 from quorate.cluster.values.views import MachineView, NodeView
 
 MEBIBYTE = 1 << 20
@@ -37,6 +37,9 @@ class Finding:
 def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: datetime) -> list[Finding]:
     """What is wrong first. `machines`: with their clocks as at one moment."""
     found = [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines)]
+    found += [
+        Finding(is_wrong=is_upgrade_stalled(nodes), about="cluster", sentence=line) for line in pending_upgrade(nodes)
+    ]
     if lines := ledger_loss(nodes):
         found.append(Finding(is_wrong=False, about="cluster", sentence=f"{lines[0]} see `quorate status`"))
     for machine in machines:

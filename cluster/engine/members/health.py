@@ -1,7 +1,7 @@
-"""How the cluster is, in a few sentences: made of what its nodes say of themselves (pure).
+"""Summarizes the cluster's health from the reports of its nodes, for `quorate status` (pure).
 
-It is *well* when every member answers and is ready, one leads, and no key waits for an operator. Dead tasks and possible double effects are
-told, and need no decision: they stay until they are dealt with, or for good.
+The cluster is well if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
+stalled. Dead tasks and possible double effects are reported, but do not count against it.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def health(views: Sequence[NodeView]) -> Health:
     counts = {name: max((view.counters.get(name, 0) for view in views), default=0) for name in COUNTED}
     leads = f"the leader is {leader}" if leader else "there is no leader"
     return Health(
-        is_well=0 < len(members) == ready and bool(leader) and not counts["in_doubt"],
+        is_well=0 < len(members) == ready and bool(leader) and not counts["in_doubt"] and not is_upgrade_stalled(views),
         nodes=len(members),
         ready=ready,
         leader=leader,
@@ -50,10 +50,33 @@ def health(views: Sequence[NodeView]) -> Health:
                 for view in views
                 if view.drain
             ),
+            *pending_upgrade(views),
             *ledger_loss(views),
             *(f"{counts[name]} {said}" for name, said in COUNTED.items() if counts[name]),
         ),
     )
+
+
+def is_upgrade_stalled(views: Sequence[NodeView]) -> bool:
+    """Return whether an upgrade waits only for nodes that do not respond, so that no node runs tasks."""
+    awaited = _awaited(views)
+    return bool(awaited) and awaited.isdisjoint(view.peer for view in views)
+
+
+def pending_upgrade(views: Sequence[NodeView]) -> tuple[str, ...]:
+    """Return the line that names the nodes that hold up a rolling upgrade, or nothing."""
+    if not (awaited := _awaited(views)):
+        return ()
+    names = {one.peer: one.name for view in views for one in (*view.peers, view) if one.name}
+    nodes = ", ".join(f"{names[peer]} ({peer})" if peer in names else peer for peer in sorted(awaited))
+    return (
+        f"the upgrade is waiting for {nodes}, and upgraded nodes run no tasks until it finishes: "
+        "start every node with the new version, or run `quorate member finish-upgrade`",
+    )
+
+
+def _awaited(views: Sequence[NodeView]) -> set[str]:
+    return {peer for view in views for peer in view.upgrade_waits_for}
 
 
 def ledger_loss(views: Sequence[NodeView]) -> tuple[str, ...]:

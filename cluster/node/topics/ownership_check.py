@@ -5,10 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.cluster.engine.members.takeover import why_no_takeover
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.labels import LabelsTable
-from quorate.cluster.engine.tables.limits import LimitsTable
-from quorate.cluster.engine.tables.schedules import SchedulesTable
+from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.node.topics.topics_owner import IDENTITY, has_given_keys, host_of
 from quorate.cluster.values.settings import NodeSettings
@@ -36,6 +33,6 @@ def why_refused(settings: NodeSettings) -> str:
 
 def _stored(directory: Path) -> StoredLedger | None:
     try:
-        return StoredLedger(directory, [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable()])
+        return StoredLedger(directory, new_tables())
     except ConsensusError:
         return None
