@@ -1,10 +1,9 @@
-"""The ledger as the threads of a node ask it: that no majority answers is a word like any other, and no error (shell)."""
+"""Ledger calls for a node's threads, which report a missing quorum as a result instead of an exception."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.cluster.engine.members.node_news import decode_news
 from quorate.consensus import ConsensusError, KeyService, Outcome
 
 CANCEL_S = 5.0
@@ -15,7 +14,7 @@ class NodeLedger:
         self._keys = keys
 
     def barrier(self, timeout_s: float) -> bool:
-        """True: all that was committed before this call is visible in the replica of this node."""
+        """Return whether the local replica now contains everything that was committed before this call."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError):
@@ -23,26 +22,17 @@ class NodeLedger:
         return True
 
     def handed_out(self, timeout_s: float) -> int | None:
-        """Above all keys that were ever handed out, by the word of a majority."""
+        """Return the lowest key that was never reserved, or None without a quorum."""
         return self._keys.high_water() if self.barrier(timeout_s) else None
 
     def outcome_of(self, key: int) -> str:
-        """How it was marked, "" if it was not."""
+        """Return the key's outcome, or "" if it has not been executed."""
         return self._keys.outcome(key) or ""
 
     def cancel(self, keys: Sequence[int]) -> bool:
-        """False: it is not sure that they are marked."""
+        """Mark the keys as cancelled, and return whether that was confirmed."""
         try:
             self._keys.execute(list(keys), outcome=Outcome.CANCELLED, timeout_s=CANCEL_S)
         except (ConsensusError, TimeoutError):
             return False
         return True
-
-    def away(self) -> list[str]:
-        """Members whose consumers may be evicted. None without a leader: what has run cannot be marked then, and would run again."""
-        away, leader = self._keys.away(), self._keys.leader()
-        return [] if leader is None or leader in away else away
-
-    def name_of(self, peer: str) -> str:
-        _, status = self._keys.peer_status().get(peer, (0.0, b""))
-        return decode_news(status).name

@@ -1,0 +1,160 @@
+"""The replicated table that assigns partition numbers to sessions (pure).
+
+Sessions volunteer, and every command ends with a rebalance. A number changes hands only when its owner has released
+it, has been evicted, or has lost its session. Each grant has a new epoch.
+
+Ownership decides only who reads a partition. An evicted node may keep reading until it learns of the eviction; claims
+and the executed set, not this table, prevent a task from taking effect twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import msgpack
+
+from quorate.cluster.engine.members.balance import NOBODY, balanced
+from quorate.consensus import CommandRefused, Context
+
+OPCODE = 70
+NUMBERS_MAX = 4096  # a release of all of them fits in one command
+
+
+class Ownership(NamedTuple):
+    """The state of one partition number.
+
+    Attributes:
+        session: The owner, or `NOBODY`.
+        epoch: The number of grants so far.
+        is_clean: Whether the previous owner released the number gracefully.
+        target: The session that should own the number, or `NOBODY`.
+        is_leaving: Whether the owner was asked to hand over. The request is never withdrawn.
+    """
+
+    session: int
+    epoch: int
+    is_clean: bool
+    target: int = NOBODY
+    is_leaving: bool = False
+
+
+class Offer(NamedTuple):
+    """The terms on which a session volunteers.
+
+    Attributes:
+        is_drained: The session gets numbers only if all volunteers are drained.
+        has_trouble: The session cannot read from Kafka. This only informs the other nodes.
+    """
+
+    is_drained: bool = False
+    has_trouble: bool = False
+
+
+class Release(NamedTuple):
+    """The end of a grant. It is clean if the owner completed the handover."""
+
+    number: int
+    epoch: int
+    is_clean: bool
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionsState:
+    """An immutable state of the table: the ownership of each number, and the offer of each volunteering session."""
+
+    numbers: Sequence[Ownership] = ()
+    volunteers: Mapping[int, Offer] = field(default_factory=dict)
+
+    @property
+    def sessions(self) -> set[int]:
+        """The sessions that own a number or volunteer."""
+        return {*self.volunteers, *(each.session for each in self.numbers)} - {NOBODY}
+
+
+def report_command(
+    session: int, offer: Offer | None, releases: Sequence[Release] = (), *, count: int = 0, is_new: bool = False
+) -> list[Any]:
+    """Return the command with which a session volunteers or withdraws, and releases numbers. It is safe to repeat.
+
+    Args:
+        session: The reporting session.
+        offer: Its terms, or None to withdraw.
+        releases: The grants that it has ended.
+        count: The table grows to this many numbers.
+        is_new: Whether the added numbers are clean, because no earlier version has consumed their partitions.
+    """
+    return [OPCODE, "report", session, offer and list(offer), list(map(list, releases)), count, is_new]
+
+
+def evict_command(sessions: Collection[int]) -> list[Any]:
+    """Return the command that takes all numbers from these sessions without a handover. They may volunteer again."""
+    return [OPCODE, "evict", sorted(sessions)]
+
+
+class PartitionsTable:
+    """Any thread may read `state`. `on_change` is called on the Raft thread and must not block."""
+
+    name = "partitions"
+    version = 1
+    opcodes = (OPCODE,)
+
+    def __init__(self) -> None:
+        self.state = PartitionsState()
+        self.on_change: Callable[[], None] = lambda: None
+
+    @property
+    def is_unused(self) -> bool:
+        return not self.state.numbers and not self.state.volunteers
+
+    def apply(self, command: list[Any], context: Context) -> None:
+        numbers, volunteers = list(self.state.numbers), dict(self.state.volunteers)
+        gone = {session for session in self.state.sessions if not context.sessions.open(session)}
+        match command:
+            case [_, "report", int(session), None | [bool(), bool()] as offer, list(ended), int(count), bool(is_new)]:
+                if count > NUMBERS_MAX:
+                    raise CommandRefused(f"a topic has {count} partitions, but at most {NUMBERS_MAX} are supported")
+                numbers += [Ownership(NOBODY, 0, is_new)] * max(0, count - len(numbers))
+                for number, epoch, is_clean in map(_release, ended):
+                    if number < len(numbers) and numbers[number][:2] == (session, epoch) and session != NOBODY:
+                        numbers[number] = Ownership(NOBODY, epoch, is_clean, numbers[number].target)
+                volunteers.pop(session, None)
+                if offer is not None and context.sessions.open(session):
+                    volunteers[session] = Offer(*offer)
+            case [_, "evict", list(sessions)] if all(type(session) is int and session > 0 for session in sessions):
+                gone.update(sessions)
+            case _:
+                raise CommandRefused("malformed partitions command")
+        self.state = _rebalanced(numbers, volunteers, gone)
+        self.on_change()
+
+    def freeze(self) -> Iterator[bytes]:
+        return iter([bytes(msgpack.packb([self.state.numbers, sorted(self.state.volunteers.items())]))])
+
+    def load(self, pieces: Sequence[bytes], version: int) -> None:
+        numbers, volunteers = msgpack.unpackb(pieces[0]) if pieces else ((), ())
+        self.state = PartitionsState(
+            tuple(Ownership(*fields) for fields in numbers), {session: Offer(*offer) for session, offer in volunteers}
+        )
+        self.on_change()
+
+
+def _release(fields: Any) -> Release:
+    match fields:
+        case [int(number), int(epoch), bool(is_clean)] if number >= 0:
+            return Release(number, epoch, is_clean)
+    raise CommandRefused("malformed release of a partition")
+
+
+def _rebalanced(numbers: Sequence[Ownership], offers: Mapping[int, Offer], gone: Collection[int]) -> PartitionsState:
+    volunteers = {session: offer for session, offer in offers.items() if session not in gone}
+    candidates = [session for session, offer in volunteers.items() if not offer.is_drained] or list(volunteers)
+    result = []
+    for old, target in zip(numbers, balanced([each.target for each in numbers], candidates), strict=True):
+        if old.session == NOBODY or old.session in gone:
+            is_clean = old.is_clean and old.session == NOBODY
+            result.append(Ownership(target, old.epoch + (target != NOBODY), is_clean, target))
+        else:
+            result.append(old._replace(target=target, is_leaving=old.is_leaving or target != old.session))
+    return PartitionsState(tuple(result), volunteers)

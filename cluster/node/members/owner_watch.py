@@ -1,0 +1,55 @@
+"""The thread with which the leader takes partitions away from dead and unreachable nodes (shell around `absences.py`).
+
+It is separate from the keeper's thread because probing a port can block.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+
+from quorate.cluster.engine.members.absences import Absences
+from quorate.cluster.engine.tables.partitions import PartitionsTable, evict_command
+from quorate.cluster.node.members.reachability import is_refused, responsive_peers
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import ConsensusError, KeyService
+
+LOOK_EVERY_S = 0.1
+EVICT_S = 1.0
+
+_log = logging.getLogger(__name__)
+
+
+class OwnerWatch(WatchedThread):
+    """Evicts sessions that are closed, whose node is absent, or whose node no longer votes. `node` is this node."""
+
+    def __init__(
+        self, node: str, keys: KeyService, table: PartitionsTable, failed: Callable[[BaseException], None]
+    ) -> None:
+        super().__init__("owner-watch", self._watch, failed)
+        self._node, self._keys, self._table, self._absences = node, keys, table, Absences()
+
+    def _watch(self) -> None:
+        while not self.stopping.wait(LOOK_EVERY_S):
+            if sessions := self._table.state.sessions:
+                self._look(sessions)
+
+    def _look(self, sessions: set[int]) -> None:
+        keys = self._keys
+        nodes = {each.number: each.node for each in keys.sessions() if each.open and each.number in sessions}
+        members, linked = set(keys.members()), keys.linked() | {self._node}
+        present = members & (responsive_peers(keys) | {self._node})
+        # A leader without a quorum cannot evict, and its proposal must not take effect after the others return.
+        is_leader = keys.leader() == self._node and 2 * len(present) > len(members)
+        absent = [session for session, node in nodes.items() if node not in present]
+        refusing = [each for each in absent if is_leader and nodes[each] not in linked and is_refused(nodes[each])]
+        evicted = self._absences.overdue(absent, refusing, time.monotonic()) | (sessions - nodes.keys())
+        if not (is_leader and evicted):
+            return
+        try:
+            keys.command(evict_command(evicted), timeout_s=EVICT_S)
+        except (ConsensusError, TimeoutError):
+            return  # the next look tries again
+        for session in sorted(evicted):
+            _log.info("partition_owner_evicted session=%d node=%s", session, nodes.get(session, "(session closed)"))

@@ -1,0 +1,207 @@
+"""Keeps this node's partition readers in line with the partitions table (shell around `holdings.py`).
+
+The thread wakes on every change of the table and never blocks, so a handover takes two Raft commands plus the readers'
+own work. A grant is applied only after the local replica has applied the command that made it. The replica then also
+contains every mark and claim that the previous owner made before its release, so readers need no barrier.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from typing import Any, Protocol
+
+from quorate.cluster.engine.members.balance import NOBODY
+from quorate.cluster.engine.members.holdings import Holdings, NodeCondition
+from quorate.cluster.engine.tables.cluster_version import VersionTable
+from quorate.cluster.engine.tables.partitions import NUMBERS_MAX, PartitionsTable
+from quorate.cluster.node.members.owner_watch import OwnerWatch
+from quorate.cluster.node.members.reachability import responsive_peers
+from quorate.cluster.values.ownership import Grant, PartitionReader
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import KeyService
+
+IDLE_S = 0.1
+HANDING_OVER_S = 0.005  # between two checks of the readers during a handover
+COMMAND_S = 1.0
+CUT_OFF_S = 2.0
+LEAVE_ALONE_S = 1.0  # how long the readers get for their last commit when no quorum can accept the release
+
+_log = logging.getLogger(__name__)
+
+
+class CountingReader(PartitionReader, Protocol):
+    @property
+    def partition_count(self) -> int:
+        """The largest partition count of the consumed topics, or 0 while it is unknown."""
+
+
+class PartitionKeeper:
+    """Volunteers for partitions and passes the grants to the readers. Any thread may use its public members.
+
+    Args:
+        node: This node's peer address.
+        keys: The started key service, which replicates `table` and `version`.
+        table: The partitions table.
+        version: The cluster version. Nothing is proposed before the switch.
+        scanner: The reader of the task topic.
+        others: The other readers.
+        is_new_cluster: Whether no earlier version has consumed these topics.
+        failed: Called if a thread dies.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        keys: KeyService,
+        table: PartitionsTable,
+        version: VersionTable,
+        scanner: CountingReader,
+        others: Sequence[PartitionReader] = (),
+        *,
+        is_new_cluster: bool,
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        self._node, self._keys, self._table, self._version = node, keys, table, version
+        self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
+        self._holdings = Holdings()
+        self._assigned: Mapping[int, Grant] = {}
+        self._is_drained = self._is_stopping = False
+        self._settled_session = NOBODY
+        self._leader_seen_at = -math.inf
+        self._proposal: Future[Any] | None = None
+        self._retry_at = 0.0
+        self._wake = threading.Event()
+        self._thread = WatchedThread("partitions", self._run, failed)
+        self._watch = OwnerWatch(node, keys, table, failed)
+        table.on_change = self._wake.set
+
+    def start(self) -> None:
+        """Start volunteering. Call this once the handlers are loaded and the readers run."""
+        self._thread.start()
+        self._watch.start()
+
+    def stop(self) -> None:
+        """Stop without a handover. The readers keep their current grants."""
+        self._thread.stopping.set()
+        self._wake.set()
+        self._watch.stop()
+        self._thread.stop()
+
+    def leave(self, timeout_s: float) -> bool:
+        """Hand over all numbers and never volunteer again. Return whether the table has recorded that in time."""
+        self._is_stopping = True
+        self._wake.set()
+        started = time.monotonic()
+        while self._thread.is_alive() and (self._assigned or self._keys.session in self._table.state.sessions):
+            waited_s = time.monotonic() - started
+            is_alone = self.is_cut_off or not self._has_quorum(self._keys.linked())
+            if waited_s >= timeout_s or (is_alone and (not self._assigned or waited_s >= LEAVE_ALONE_S)):
+                return False
+            time.sleep(HANDING_OVER_S)
+        return not self._assigned
+
+    def set_drained(self, is_drained: bool) -> None:
+        """Set whether this node owns partitions only as a last resort."""
+        self._is_drained = is_drained
+        self._wake.set()
+
+    @property
+    def numbers(self) -> list[int]:
+        """The partition numbers that this node owns now, including those that it is handing over."""
+        return sorted(self._assigned)
+
+    @property
+    def has_drained(self) -> bool:
+        """Whether this node has handed over every number that a node that is not drained can take."""
+        session, state = self._keys.session, self._table.state
+        offer = state.volunteers.get(session or NOBODY)
+        if offer is None or not offer.is_drained:
+            return not self._assigned and session not in state.sessions
+        owned = {number: each for number, each in enumerate(state.numbers) if each.session == session}
+        return owned.keys() >= self._assigned.keys() and not any(each.is_leaving for each in owned.values())
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether this node has no valid lease or has lost contact with the leader. It must then start no task."""
+        return self._session() == NOBODY or time.monotonic() - self._leader_seen_at > CUT_OFF_S
+
+    @property
+    def trouble(self) -> str:
+        """Why this node is not ready, or "". A missing quorum is not a reason, because that is not this node's fault."""
+        session = self._session()
+        if session in (NOBODY, self._settled_session) or self._is_drained or not self._may_own():
+            return ""
+        return "it is waiting for its share of the partitions"
+
+    def _session(self) -> int:
+        session, until = self._keys.lease()
+        return session if time.monotonic() < until else NOBODY
+
+    def _may_own(self) -> bool:
+        return self._version.is_switched and not self._is_stopping and self._node in self._keys.members()
+
+    def _has_quorum(self, peers: set[str]) -> bool:
+        members = self._keys.members()
+        return 2 * len({self._node, *peers}.intersection(members)) > len(members)
+
+    def _run(self) -> None:
+        while not self._thread.stopping.is_set():
+            self._step(time.monotonic())
+            self._wake.wait(HANDING_OVER_S if any(each.is_leaving for each in self._assigned.values()) else IDLE_S)
+            self._wake.clear()
+
+    def _step(self, now: float) -> None:
+        leader, peers = self._keys.leader(), responsive_peers(self._keys)
+        if sees_leader := self._has_quorum(peers) if leader == self._node else leader in peers:
+            self._leader_seen_at = now
+        may_propose = sees_leader and self._is_proposal_over(now)  # before the table is read, which it may change
+        node = NodeCondition(
+            session=self._session(),
+            may_own=self._may_own(),
+            is_drained=self._is_drained,
+            has_trouble=any(reader.trouble for reader in self._readers),
+            count=min(self._scanner.partition_count, NUMBERS_MAX),
+            is_new_cluster=self._is_new_cluster,
+        )
+        released = {
+            number
+            for number, grant in self._assigned.items()
+            if grant.is_leaving and all(reader.has_released(number, grant.epoch) for reader in self._readers)
+        }
+        state = self._table.state
+        command = self._holdings.step(state, node, released, now)
+        self._assign(self._holdings.grants, released)
+        if command is None:
+            is_awaited = any(each.target == node.session != each.session for each in state.numbers)
+            if node.session in state.volunteers and not is_awaited:
+                self._settled_session = node.session
+        elif may_propose:
+            self._proposal = self._keys.command_future(command, timeout_s=COMMAND_S)
+            self._proposal.add_done_callback(lambda _: self._wake.set())
+
+    def _is_proposal_over(self, now: float) -> bool:
+        """Return whether the next command may be proposed: one at a time, and with a pause after a failure."""
+        if self._proposal is not None and self._proposal.done():
+            if (error := self._proposal.exception()) is not None:
+                _log.debug("partitions_not_reported why=%s", error)
+                self._retry_at = now + IDLE_S
+            self._proposal = None
+        return self._proposal is None and now >= self._retry_at
+
+    def _assign(self, grants: Mapping[int, Grant], released: set[int]) -> None:
+        if grants == self._assigned:
+            return
+        for reader in self._readers:
+            reader.assign(grants)
+        old, new = ({(number, grant.epoch) for number, grant in each.items()} for each in (self._assigned, grants))
+        self._assigned = grants
+        if old != new:
+            gained, ended = ({number for number, _ in each} for each in (new - old, old - new))
+            changes = (grants, gained, ended & released, ended - released)
+            shown = (",".join(map(str, sorted(numbers))) or "-" for numbers in changes)
+            _log.info("partitions_changed owned=%s gained=%s handed_over=%s lost=%s", *shown)

@@ -1,0 +1,27 @@
+"""Checks of whether other nodes can be reached."""
+
+from __future__ import annotations
+
+import socket
+
+from quorate.consensus import KeyService
+
+SILENT_S = 1.5  # peers send their status once per second
+DIAL_S = 0.3
+
+
+def responsive_peers(keys: KeyService) -> set[str]:
+    """Return the connected peers, without those whose latest status is overdue."""
+    return keys.linked() - {peer for peer, (age_s, _) in keys.peer_status().items() if age_s > SILENT_S}
+
+
+def is_refused(address: str) -> bool:
+    """Return whether the host reports that no process listens at this address. A timeout proves nothing."""
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), DIAL_S).close()
+    except ConnectionRefusedError:
+        return True
+    except OSError:
+        return False
+    return False
