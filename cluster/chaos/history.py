@@ -6,7 +6,7 @@ Moments are seconds of the wall clock, which all processes of one machine share.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Container, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
 from quorate.cluster.values.task import TaskState
@@ -84,11 +84,11 @@ class Struck:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OffsetSample:
-    """`open_keys`: of all records that no committed offset had passed, read between these two moments."""
+    """The keys that neither a committed offset nor a checkpoint had passed, read between two points in time."""
 
     began_s: float
     ended_s: float
-    open_keys: Set[int]
+    open_keys: Container[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

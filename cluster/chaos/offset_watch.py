@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 
 from quorate.cluster.chaos.history import OffsetSample
-from quorate.cluster.kafka.queries.uncommitted_keys import UncommittedKeys
+from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.watched_thread import WatchedThread
 
@@ -32,9 +32,8 @@ class OffsetWatch:
             raise Unavailable(f"the committed offsets could not be read: {self._errors[0]!r}") from self._errors[0]
 
     def _run(self) -> None:
-        with closing(UncommittedKeys(self._kafka, self._prefix)) as uncommitted:
-            while not self._thread.stopping.wait(SAMPLE_EVERY_S):
-                began_s = time.time()
-                with suppress(Unavailable):  # brokers are struck too
-                    keys = uncommitted.read(ANSWER_S)
-                    self.samples.append(OffsetSample(began_s=began_s, ended_s=time.time(), open_keys=keys))
+        while not self._thread.stopping.wait(SAMPLE_EVERY_S):
+            began_s = time.time()
+            with suppress(Unavailable):  # brokers are struck too
+                keys = uncommitted_keys(self._kafka, self._prefix, ANSWER_S)
+                self.samples.append(OffsetSample(began_s=began_s, ended_s=time.time(), open_keys=keys))

@@ -33,7 +33,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import all_topics, task_topics
+from quorate.cluster.values.topics import all_topics, tasks_topic
 from quorate.executor.printable import printable
 
 PREFIX = "quorate"
@@ -184,7 +184,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
             started = time.monotonic()
             keys, without_leader_s = _work(cluster, client, addresses, files, database, notes)
             elapsed_s = time.monotonic() - started
-            submitted = read_record_keys(kafka, task_topics(PREFIX), timeout_s=READ_WITHIN_S)
+            submitted = read_record_keys(kafka, [tasks_topic(PREFIX)], timeout_s=READ_WITHIN_S)
             statuses = client.statuses(sorted(set(submitted) | set(keys)))
         executed = [status.key for status in statuses if status.state in (TaskState.DONE, TaskState.DEAD)]
         dead = [status for status in statuses if status.state is TaskState.DEAD]

@@ -15,7 +15,6 @@ from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import all_topics, owner_topic
 
 
 def topics(
@@ -24,7 +23,7 @@ def topics(
         Path | None, typer.Option(envvar="QUORATE_KAFKA_CONFIG", help=help_of(NodeSettings, "kafka_config"))
     ] = None,
     prefix: Annotated[str, typer.Option(envvar="QUORATE_PREFIX", help=help_of(NodeSettings, "prefix"))] = "quorate",
-    nodes: Annotated[int, typer.Option(min=1, help="Number of nodes that the cluster has or will have.")] = 3,
+    nodes: Annotated[int, typer.Option(min=1, help="Number of voters that the cluster has or will have.")] = 3,
     as_commands: Annotated[
         bool, typer.Option("--commands", help="Print the Kafka CLI commands that create or correct the topics.")
     ] = False,
@@ -38,7 +37,7 @@ def topics(
 
     with one_sentence():
         access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
-        found = survey(access, [*all_topics(prefix), owner_topic(prefix)], nodes=nodes)
+        found = survey(access, prefix, nodes=nodes)
     if as_commands:
         for line in commands(access, found):
             echo(line)

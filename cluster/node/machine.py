@@ -18,7 +18,6 @@ from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.topics.ownership_check import why_refused
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import all_topics, owner_topic
 from quorate.cluster.values.views import MachineView
 from quorate.executor.control_groups import ControlGroups
 
@@ -37,7 +36,7 @@ def look_around(
 ) -> MachineView:
     """Describe this node's machine and its access to Kafka, for `quorate doctor` and `quorate node --check`.
 
-    `nodes` is the number of nodes in the cluster, and `sources` describes the handler sources that cannot be used. Unless the node
+    `nodes` is the number of voters in the cluster, and `sources` describes the handler sources that cannot be used. Unless the node
     `is_running`, this also checks whether the topics belong to another cluster.
     """
     disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
@@ -75,8 +74,7 @@ def _existing(directory: Path) -> Path:
 def _kafka(settings: NodeSettings, nodes: int, timeout_s: float, *, is_running: bool) -> tuple[str, tuple[str, ...]]:
     """Why the brokers cannot be used, "" if they can; and the topics that lack something. Those that are missing are made by a node."""
     try:
-        topics = [*all_topics(settings.prefix), owner_topic(settings.prefix)]
-        found = survey(settings.kafka_access, topics, nodes=nodes, timeout_s=timeout_s)
+        found = survey(settings.kafka_access, settings.prefix, nodes=nodes, timeout_s=timeout_s)
         refusal = "" if is_running else why_refused(settings)
     except (SettingsError, Unavailable) as error:
         return str(error), ()

@@ -38,7 +38,7 @@ LOGIN_NAMES = {
 }
 
 _STORED = "nodes depend on it to know which records Kafka has stored"
-_GROUP = "nodes depend on it to assign partitions and to take over from a failed node"
+_GROUP = "nodes join no consumer group, and choose the groups that store their offsets"
 _OFFSETS = "an offset is committed only after a quorum has marked its task"
 _TOPICS = "nodes create and configure their own topics"
 REFUSED = {
@@ -55,7 +55,7 @@ REFUSED = {
     "enabled_events": _STORED,
     "test.mock.num.brokers": _STORED,
     "partitioner": "related tasks must be stored in the same partition",
-    "client.id": "it is the node's name, which other nodes use to find a failed node's partitions",
+    "client.id": "nodes name their own clients",
     "group.id": _GROUP,
     "group.instance.id": _GROUP,
     "group.protocol": _GROUP,

@@ -103,8 +103,8 @@ def all_topics(prefix: str) -> list[str]:
 
 
 def all_groups(prefix: str) -> list[str]:
-    """Return the groups to which nodes commit offsets. Nodes never join them."""
-    return [tasks_topic(prefix), delay_group(prefix)]
+    """Return the groups to which nodes commit offsets and heartbeats. Nodes never join them."""
+    return [tasks_topic(prefix), delay_group(prefix), owner_topic(prefix)]
 
 
 def lane_of(declared: str | None, *, is_async: bool) -> str:

@@ -1,23 +1,20 @@
-"""How many records of each topic are not completed: the end of its partitions against what consumer groups have committed (shell).
+"""Reads the consumer lag of topics, and where their partitions begin and end (shell).
 
-One request for all ends and one for each group, whoever owns the partitions and whether they are paused or not; so each node sees the
-whole cluster's backlog without asking another node.
-
-An AdminClient must be asked for neither: it may take the process with it. What a group has committed kills it when the coordinator is not
-yet up, or has moved (librdkafka's issue 5040); the ends of partitions whose leader it does not know, when it hears of another topic in that
-moment (seen with librdkafka 2.16.0: two of its threads own one question). The node's own consumers cannot be asked either, as they do not
-answer while another thread polls them. So there is a client here that subscribes to nothing.
+An `AdminClient` must not be used for this, because it can crash the process: when asked for committed offsets while the
+coordinator is starting or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it does
+not know (seen with librdkafka 2.16.0). A node's own consumers do not answer while another thread polls them. These
+classes therefore have a consumer that subscribes to nothing.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
-from quorate.cluster.kafka.queries.group_offsets import GroupOffsets, Place, silent_client
+from quorate.cluster.kafka.queries.group_offsets import Place, committed_of, silent_client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
@@ -25,12 +22,11 @@ PARTITIONS_EVERY_S = 60.0  # partitions may be added by hand; a topic that was m
 
 
 class LagReader:
-    """For one thread. `groups`: group -> the topics that it reads."""
+    """Compares the offsets of one group with the ends of those `topics` that exist. It is not thread-safe."""
 
-    def __init__(self, kafka: KafkaAccess | str, groups: Mapping[str, Sequence[str]]) -> None:
-        self._groups = groups
-        self._offsets = GroupOffsets(KafkaAccess.of(kafka), groups)
-        self._client = silent_client(KafkaAccess.of(kafka), "unused")
+    def __init__(self, kafka: KafkaAccess | str, group: str, topics: Sequence[str]) -> None:
+        self._topics = topics
+        self._client = silent_client(KafkaAccess.of(kafka), group)
         self._places: list[Place] = []
         self._places_until = 0.0
         self.committed: dict[Place, int] = {}  # as of the last `read`, as are
@@ -38,16 +34,15 @@ class LagReader:
         self.open: dict[Place, int] = {}  # how many records are not completed
 
     def close(self) -> None:
-        """Once all readers have stopped."""
-        self._offsets.close()
         self._client.close()
 
     def read(self, timeout_s: float = 5.0) -> dict[str, int]:
-        """Topic -> records. Raises `Unavailable`."""
+        """Return the number of uncommitted records by topic. Raises `Unavailable`."""
         try:
             self._find_places(timeout_s)
             # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
-            committed = self.committed = self._offsets.read(self._places, timeout_s)
+            parts = committed_of(self._client, [TopicPartition(*place) for place in self._places], timeout_s)
+            committed = self.committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
             ends = self.ends = offsets_at(self._client, self._places, OFFSET_END, timeout_s)
             never = [place for place, end in ends.items() if place not in committed and end > 0]
             begins = offsets_at(self._client, never, OFFSET_BEGINNING, timeout_s) if never else {}
@@ -55,7 +50,7 @@ class LagReader:
             self._places_until = 0.0
             raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
         self.open = {place: max(0, end - committed.get(place, begins.get(place, end))) for place, end in ends.items()}
-        lags = {topic: 0 for topics in self._groups.values() for topic in topics}
+        lags = dict.fromkeys(self._topics, 0)
         for (topic, _), records in self.open.items():
             lags[topic] += records
         return lags
@@ -63,8 +58,7 @@ class LagReader:
     def _find_places(self, timeout_s: float) -> None:
         now = time.monotonic()
         if now >= self._places_until:
-            topics = [topic for topics in self._groups.values() for topic in topics]
-            self._places = _places(self._client, topics, timeout_s)
+            self._places = partitions_in(self._client, self._topics, timeout_s)
             self._places_until = now + PARTITIONS_EVERY_S
 
 
@@ -90,7 +84,7 @@ class TopicEnds:
         try:
             now = time.monotonic()
             if now >= self._places_until:
-                places = _places(self._handle, self._topics, timeout_s)
+                places = partitions_in(self._handle, self._topics, timeout_s)
                 if missing := set(self._topics) - {topic for topic, _ in places}:
                     # One that another node has just made: "nothing stands there" would be believed.
                     raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
@@ -100,7 +94,8 @@ class TopicEnds:
             raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
 
 
-def _places(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[Place]:
+def partitions_in(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[Place]:
+    """Return the partitions of those topics that exist. Raises `KafkaException`."""
     found = handle.list_topics(timeout=timeout_s).topics
     return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
 

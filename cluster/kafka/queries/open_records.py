@@ -1,58 +1,114 @@
-"""What stands in topics and is not completed by their group, for those who look through it now and then (shell)."""
+"""Reads the records of unfinished tasks: those at or above the committed offsets (shell).
+
+A task can move between topics, or be copied to the end of its partition. Its new record is stored before the committed
+offset passes the old one. All offsets are therefore read before any end, so each unfinished task lies between the two.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from types import TracebackType
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from typing import Self
 
-from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, KafkaException, Message, TopicPartition
 
-from quorate.cluster.kafka.access.kafka_retry import stands_between
-from quorate.cluster.kafka.queries.group_offsets import committed_of
-from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
+from quorate.cluster.kafka.queries.lag import offsets_at, partitions_in
+from quorate.cluster.kafka.queries.span_reader import holds_checkpoint, read_spans, span_consumer
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.records import PartitionId, Span
+from quorate.cluster.values.topics import delay_group, delay_topics, tasks_topic
 
 Record = tuple[bytes | None, bytes | None]  # key and value
 
 
 class OpenRecords:
-    """For one thread, within `with`. Raises `Unavailable` when Kafka does not answer within `timeout_s`."""
+    """The uncommitted records of those `topics` that exist. Use it in a `with` block, on one thread.
 
-    def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str], *, group: str, timeout_s: float) -> None:
-        self._timeout_s = timeout_s
+    `group` holds their offsets. `other_groups` maps further groups to their topics. A topic in `legacy` falls back to
+    the group with its own name. All methods raise `Unavailable` when Kafka does not answer within `timeout_s`.
+
+    Attributes:
+        spans: The uncommitted span of every partition, even if it is empty.
+        records_read: The number of records fetched so far, including those that were skipped.
+    """
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        topics: Sequence[str],
+        *,
+        group: str,
+        timeout_s: float,
+        other_groups: Mapping[str, Sequence[str]] | None = None,
+        legacy: Sequence[str] = (),
+    ) -> None:
+        self._access, self._timeout_s = KafkaAccess.of(kafka), timeout_s
         self._consumer = span_consumer(kafka, group=group)
+        self.records_read = 0
         try:
-            self._spans = {topic: self._open(topic) for topic in topics}
-        except KafkaException as error:
+            self.spans = self._find_spans([*topics, *legacy], other_groups or {}, legacy)
+        except (KafkaException, Unavailable) as error:
             self._consumer.close()
-            raise Unavailable(f"{topics[0]} cannot be read: {error.args[0].str()}") from error
+            why = error.args[0].str() if isinstance(error, KafkaException) else error
+            raise Unavailable(f"{topics[0]} cannot be read: {why}") from error
+
+    @classmethod
+    def of_cluster(cls, kafka: KafkaAccess | str, prefix: str, timeout_s: float, *, delayed: bool = False) -> Self:
+        """Open the task topic, the legacy topics and, with `delayed`, the delay tiers."""
+        topic, tiers = tasks_topic(prefix), {delay_group(prefix): list(delay_topics(prefix))} if delayed else {}
+        return cls(kafka, [topic], group=topic, timeout_s=timeout_s, other_groups=tiers, legacy=legacy_topics(prefix))
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._consumer.close()
 
     @property
     def total(self) -> int:
-        return sum(span.stop - span.first for spans in self._spans.values() for span in spans.values())
+        return sum(span.stop - span.first for span in self.spans.values())
 
     def read(self) -> Iterator[Sequence[Record]]:
-        """Piece by piece, one topic after another."""
-        for spans in self._spans.values():
-            for _, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
-                yield [(message.key(), message.value()) for message in messages]
+        """Yield the keys and values in batches, one topic after another."""
+        for _, messages in self.batches():
+            yield [(message.key(), message.value()) for message in messages]
 
-    def _open(self, topic: str) -> dict[PartitionId, Span]:
-        described = self._consumer.list_topics(topic, timeout=self._timeout_s).topics.get(topic)
-        parts = [TopicPartition(topic, number) for number in (described.partitions if described is not None else ())]
-        spans: dict[PartitionId, Span] = {}
-        for part in committed_of(self._consumer, parts, self._timeout_s) if parts else ():
-            low, end = stands_between(self._consumer, TopicPartition(topic, part.partition), self._timeout_s)
-            spans[topic, part.partition] = Span(min(max(low, part.offset), end), end)
-        return spans
+    def batches(self) -> Iterator[tuple[str, Sequence[Message]]]:
+        """Yield each batch with its topic. Checkpoints are left out."""
+        for topic in dict.fromkeys(topic for topic, _ in self.spans):
+            spans = {place: span for place, span in self.spans.items() if place[0] == topic}
+            for _, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
+                self.records_read += len(messages)
+                yield topic, [one for one in messages if not holds_checkpoint(one)]
+
+    def _find_spans(
+        self, topics: Sequence[str], other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
+    ) -> dict[PartitionId, Span]:
+        consumer, timeout_s = self._consumer, self._timeout_s
+        places = partitions_in(consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s)
+        begins = offsets_at(consumer, places, OFFSET_BEGINNING, timeout_s)
+        commits = committed_of(consumer, [TopicPartition(*place) for place in places if place[0] in topics], timeout_s)
+        unknown = [(one.topic, one.partition) for one in commits if one.offset < 0 and one.topic in legacy]
+        used = [
+            place for place, end in offsets_at(consumer, unknown, OFFSET_END, timeout_s).items() if end > begins[place]
+        ]
+        asked = {group: [place for place in places if place[0] in some] for group, some in other_groups.items()}
+        for place in used:
+            asked.setdefault(place[0], []).append(place)
+        for group, some in asked.items():
+            with closing(silent_client(self._access, group)) as client:
+                commits += committed_of(client, [TopicPartition(*place) for place in some], timeout_s)
+        committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
+        ends = offsets_at(consumer, places, OFFSET_END, timeout_s)
+        return {
+            place: Span(min(max(begins[place], committed.get(place, 0)), ends[place]), ends[place]) for place in places
+        }
+
+
+def open_spans(kafka: KafkaAccess | str, prefix: str, timeout_s: float) -> dict[PartitionId, Span]:
+    """Return the uncommitted span of each partition of the task topic and the legacy topics. Raises `Unavailable`."""
+    with OpenRecords.of_cluster(kafka, prefix, timeout_s) as records:
+        return records.spans

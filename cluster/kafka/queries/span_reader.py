@@ -12,7 +12,9 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Topic
 from quorate.cluster.kafka.access.kafka_retry import stands_between
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.log_record import is_checkpoint
 from quorate.cluster.values.records import PartitionId, Span
+from quorate.cluster.values.topics import is_results_topic
 
 PIECE_RECORDS_MAX = 2_000
 POLL_S = 0.1
@@ -67,6 +69,11 @@ def read_spans(
         consumer.unassign()
 
 
+def holds_checkpoint(message: Message) -> bool:
+    """Return whether this is a checkpoint. A result may start with the same bytes."""
+    return is_checkpoint(message.value()) and not is_results_topic(message.topic() or "")
+
+
 def read_record_keys(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> list[int]:
     """The key of each record that stands in `topics` now, in no order; foreign keys are left out. Raises `Unavailable`."""
     return list(_record_keys(kafka, topics, timeout_s))
@@ -87,7 +94,7 @@ def _record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: flo
     with _whole_topics(kafka, topics, timeout_s) as (consumer, spans):
         for _, messages, _ in read_spans(consumer, spans, silence_s=timeout_s):
             for message in messages:
-                if len(message.key() or b"") == 8:
+                if len(message.key() or b"") == 8 and not holds_checkpoint(message):
                     yield int.from_bytes(message.key() or b"", "big")
 
 

@@ -1,4 +1,4 @@
-"""Tasks that stand in Kafka and are not completed, told by handler: what a ledger that was restored will meet (shell)."""
+"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored (shell)."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ from collections import Counter
 from collections.abc import Callable
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
-from quorate.cluster.values.envelope import decode_envelope
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import task_topics
+from quorate.cluster.values.log_record import decode_logged
 
 UNREADABLE = "(unreadable)"
 
@@ -17,21 +16,21 @@ UNREADABLE = "(unreadable)"
 def uncompleted_tasks(
     kafka: KafkaAccess | str, prefix: str, is_executed: Callable[[int], bool], *, timeout_s: float = 8.0
 ) -> Counter[str]:
-    """Those of the lanes that were not executed. Delayed and parked ones wait elsewhere. Raises `Unavailable`."""
+    """Count the queued tasks that were not executed, without delayed ones. Raises `Unavailable`."""
     found: Counter[str] = Counter()
     seen: set[int] = set()
-    for topic in task_topics(prefix):
-        with OpenRecords(kafka, [topic], group=topic, timeout_s=timeout_s) as records:
-            for raw_key, value in (record for piece in records.read() for record in piece):
-                key = int.from_bytes(raw_key or b"", "big")
+    with OpenRecords.of_cluster(kafka, prefix, timeout_s) as records:
+        for topic, messages in records.batches():
+            for message in messages:
+                key = int.from_bytes(message.key() or b"", "big")
                 if key not in seen and not is_executed(key):
                     seen.add(key)
-                    found[_handler(value)] += 1
+                    found[_handler(topic, message.value() or b"")] += 1
     return found
 
 
-def _handler(value: bytes | None) -> str:
+def _handler(topic: str, value: bytes) -> str:
     try:
-        return decode_envelope(value).handler
+        return decode_logged(topic, value)[0].handler
     except RecordError:
         return UNREADABLE

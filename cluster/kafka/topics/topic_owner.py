@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.owner_record import Owner, owner_of
-from quorate.cluster.values.topics import all_groups, keyed_topics, owner_topic
+from quorate.cluster.values.topics import delay_group, keyed_topics, owner_topic
 
-PARTITION = 0  # the only one that nodes make
 ASK_S = 8.0
 EMPTY_EVERY_S = 0.5
 
@@ -34,11 +34,16 @@ class TopicOwner:
         with TopicSlice(self._kafka, self.topic, timeout_s=ASK_S) as topic:
             return owner_of((record.offset, record.value) for record in topic.records("", {PARTITION: 0}))
 
-    def has_readers(self, within_s: float) -> bool:
-        """Return whether the topics still have consumers after `within_s`. Kafka lists killed ones for some seconds."""
-        admin = AdminClient(KafkaAccess.of(self._kafka).client({"log_level": 0}))
+    def is_in_use(self, within_s: float) -> bool:
+        """Return whether a node is still running on the topics after `within_s`. A killed one counts for six seconds.
+
+        Nodes of versions 0.1 and 0.2 have no heartbeat, but are members of consumer groups.
+        """
         deadline = time.monotonic() + within_s
-        while _count_members(admin, all_groups(self._prefix)):
+        if has_heartbeat(self._kafka, self._prefix, within_s):
+            return True
+        admin = AdminClient(KafkaAccess.of(self._kafka).client({"log_level": 0}))
+        while self._has_group_members(admin):
             if time.monotonic() >= deadline:
                 return True
             time.sleep(EMPTY_EVERY_S)
@@ -46,12 +51,14 @@ class TopicOwner:
 
     def were_used(self) -> bool:
         """Return whether a task was ever written to the topics, even if its record has been deleted since."""
-        return has_had_records(self._kafka, keyed_topics(self._prefix), timeout_s=ASK_S)
+        topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
+        return has_had_records(self._kafka, topics, timeout_s=ASK_S)
 
-
-def _count_members(admin: AdminClient, groups: Sequence[str]) -> int:
-    try:
-        found = [future.result(ASK_S) for future in admin.describe_consumer_groups(list(groups)).values()]
-    except (KafkaException, TimeoutError) as error:
-        raise Unavailable(f"the consumer groups of the topics cannot be read from Kafka: {error}") from error
-    return sum(len(group.members) for group in found)
+    def _has_group_members(self, admin: AdminClient) -> bool:
+        try:
+            existing = admin.list_topics(timeout=ASK_S).topics
+            groups = [delay_group(self._prefix), *(topic for topic in legacy_topics(self._prefix) if topic in existing)]
+            found = [future.result(ASK_S) for future in admin.describe_consumer_groups(groups).values()]
+            return any(group.members for group in found)
+        except (KafkaException, TimeoutError) as error:
+            raise Unavailable(f"the consumer groups of the topics cannot be read from Kafka: {error}") from error

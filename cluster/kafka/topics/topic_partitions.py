@@ -1,7 +1,6 @@
-"""More partitions for a cluster that has grown: a node reads whole partitions, so there must be some for each (shell).
+"""Adds partitions to the task topic when a cluster gets more voters, so that each voter can own some (shell).
 
-Kafka never takes one away. Which partition a record goes to changes with their number; no promise depends on it, as keys are compared and
-not places.
+Kafka cannot remove partitions. Their number changes which partition a key goes to, but no guarantee depends on that.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 
 def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> None:
-    """Where there are fewer than so many nodes need; logs what is not allowed. Raises `Unavailable` and `SettingsError`."""
+    """Add the partitions that `nodes` voters need, or log how to. Raises `Unavailable` and `SettingsError`."""
     admin, metadata = connect(kafka, timeout_s)
     few = [
         NewPartitions(topic, wanted)

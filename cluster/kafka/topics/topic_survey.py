@@ -14,7 +14,8 @@ from quorate.cluster.kafka.topics.topic_admin import copies_of, new_topic, wante
 from quorate.cluster.kafka.topics.topic_partitions import how_to_add
 from quorate.cluster.kafka.topics.topic_settings import how_to_set, lacking, tool, with_copies
 from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import partitions_of
+from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.topics import all_topics, owner_topic, partitions_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,9 +40,16 @@ class TopicState:
         return self.partitions < self.to_have
 
 
-def survey(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> list[TopicState]:
-    """For a cluster of so many nodes. Raises `SettingsError` when Kafka refuses us, `Unavailable` when it does not answer."""
+def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: float = 8.0) -> list[TopicState]:
+    """Return the state of each topic of a cluster with `nodes` voters. Legacy topics are listed only if they exist.
+
+    Raises `SettingsError` when Kafka refuses access, and `Unavailable` when it does not answer.
+    """
     admin, metadata = connect(kafka, timeout_s)
+    legacy = [
+        topic for topic in legacy_topics(prefix) if topic in metadata.topics and metadata.topics[topic].partitions
+    ]
+    topics = [*all_topics(prefix), owner_topic(prefix), *legacy]
     found = {topic: one for topic in topics if (one := metadata.topics.get(topic)) is not None and one.partitions}
     copies = {topic: copies_of(one) for topic, one in found.items()}
     wanted = {topic: with_copies(wanted_settings(topic), copies[topic]) for topic in found}
@@ -54,7 +62,7 @@ def survey(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeo
                     topic=topic,
                     is_missing=False,
                     partitions=len(found[topic].partitions),
-                    to_have=partitions_of(topic, nodes),
+                    to_have=len(found[topic].partitions) if topic in legacy else partitions_of(topic, nodes),
                     copies=copies[topic],
                     to_set=to_set.get(topic, {}),
                     unknown=unknown.get(topic, ""),

@@ -24,9 +24,10 @@ from quorate.cluster.values.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.history_block import EndedRun, HistoryBlock, decode_block
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.owner_record import LedgerLoss
 from quorate.cluster.values.records import StoredRecord
-from quorate.cluster.values.topics import dead_topic, history_topic, keyed_topics, results_topic, topics_by_group
+from quorate.cluster.values.topics import dead_topic, history_topic, keyed_topics, results_topic
 from quorate.consensus import KeyService, Outcome
 
 ASK_S = 8.0
@@ -50,7 +51,8 @@ class LedgerRebuild:
     def newest_key(self) -> int:
         """Return the highest key that Kafka knows of, or 0. This reads all topics."""
         in_history = max((block.key_max for block in self._history()), default=0)
-        return max(in_history, newest_key(self._kafka, keyed_topics(self._prefix), timeout_s=ASK_S))
+        topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
+        return max(in_history, newest_key(self._kafka, topics, timeout_s=ASK_S))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
         """Skip all old keys, and mark those whose outcome Kafka knows. `unique_since_ms` is as in `Owner`."""
@@ -78,12 +80,9 @@ class LedgerRebuild:
         return LedgerLoss(now_ms, below, covering_ranges(queued, RANGES_MAX))
 
     def _queued(self) -> BitMap64:
-        """Return the keys of all records whose offsets are not committed."""
-        found = BitMap64()
-        for group, topics in topics_by_group(self._prefix).items():
-            with OpenRecords(self._kafka, topics, group=group, timeout_s=ASK_S) as records:
-                found.update(_keys_of(key for piece in records.read() for key, _ in piece))
-        return found
+        """Return the keys of all records that the owners of the partitions will read."""
+        with OpenRecords.of_cluster(self._kafka, self._prefix, ASK_S, delayed=True) as records:
+            return BitMap64(_keys_of(key for batch in records.read() for key, _ in batch))
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
         for block in self._history():

@@ -14,15 +14,19 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 from quorate.cluster.engine.members.takeover import UNOWNED, ForeignTopics, owner_is_running, why_no_takeover
-from quorate.cluster.kafka.topics.topic_owner import PARTITION, TopicOwner
+from quorate.cluster.kafka.topics.heartbeat import PARTITION, SILENCE_S, Heartbeat
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
+from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.loopback import is_loopback
@@ -31,7 +35,7 @@ IDENTITY = "cluster:identity"  # the value whose binding holds it
 LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes
 OF_ONE_LIFE = (IDENTITY, LOST)
 IDENTITY_BITS = 61
-READERS_S = 8.0  # Kafka notices after six seconds that a node was killed
+RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 AGAIN_S = 0.2
 NODES_EVERY_S = 1.0
 STORE_S = 10.0
@@ -50,11 +54,12 @@ def has_given_keys(high_water: int) -> bool:
 
 
 class TopicsOwner:
-    """Settles the ownership of the topics, and then keeps the recorded node addresses current.
+    """Settles the ownership of the topics, and then keeps the node addresses and the partition count current.
 
     `confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
     `begin(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
     `is_ours` is set after that, and allows new keys. `loss` describes the last takeover, if there was one.
+    The heartbeat starts before `confirmed()` and outlasts `stop()`: call `leave()` when the node runs no more tasks.
     """
 
     def __init__(
@@ -78,18 +83,22 @@ class TopicsOwner:
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
+        self._partitions = PARTITIONS  # of the task topic, as far as this node has asked for them
+        node = f"{host_of([settings.listen])} {settings.listen}"
+        self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed)
+        self.leave = self._heartbeat.stop
 
     def _run(self) -> None:
         if not self._repeat(self._is_settled, AGAIN_S):
             return
         self.is_rebuilding = False
+        self._heartbeat.start()
         self._confirmed()
         if self._repeat(self._has_caught_up, AGAIN_S):
             bound = self._keys.binding(LOST)
             self._begin(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
             self.is_ours.set()
-            if self._is_recorded:
-                self._repeat(self._record_nodes, NODES_EVERY_S)
+            self._repeat(self._follow_membership, NODES_EVERY_S)
 
     def _repeat(self, step: Callable[[], bool], every_s: float) -> bool:
         """Call `step` until it returns True. Return False if the node stops first."""
@@ -123,7 +132,7 @@ class TopicsOwner:
             owner = self._topic.read()
         if owner is None or owner.cluster != cluster:
             return False
-        self.loss = owner.loss
+        self.loss, self._heartbeat.offset = owner.loss, owner.place + 1
         return True
 
     def _known(self) -> str:
@@ -162,7 +171,7 @@ class TopicsOwner:
         """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
         settings, members = self._settings, self._keys.members()
         why = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
-        if not why and self._topic.has_readers(READERS_S):
+        if not why and self._topic.is_in_use(RUNNING_S):
             why = owner_is_running(settings.prefix, owner)
         if self._topic.read() != owner:
             return
@@ -180,8 +189,18 @@ class TopicsOwner:
             self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
         self._write(cluster, settings.name, loss.at_ms, owner, loss)
 
-    def _record_nodes(self) -> bool:
-        """On the leader, record the addresses of the nodes if they have changed. This step is never finished."""
+    def _follow_membership(self) -> bool:
+        """On the leader, adapt the owner record and the task topic to the nodes. This step is never finished."""
+        if self._is_recorded:
+            self._record_nodes()
+        topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members())
+        if self._keys.leader() == self._settings.listen and (wanted := partitions_of(topic, voters)) > self._partitions:
+            with suppress(SettingsError):  # a refused login is logged by the producers
+                add_partitions(self._settings.kafka_access, [topic], nodes=voters)
+            self._partitions = wanted
+        return False
+
+    def _record_nodes(self) -> None:
         nodes = self._keys.nodes()
         if self._keys.leader() != self._settings.listen:
             self._recorded_nodes = []
@@ -191,9 +210,9 @@ class TopicsOwner:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
                 self._recorded_nodes = nodes
+                self._heartbeat.offset = 0 if owner is None else owner.place + 1
             else:
                 self._write(cluster, owner.node, owner.at_ms, owner)
-        return False
 
     def _write(self, cluster: str, node: str, at_ms: int, after: Owner | None, loss: LedgerLoss | None = None) -> None:
         """Append an owner record. Only reading the topic again shows whether it counts."""

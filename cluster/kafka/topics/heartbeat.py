@@ -1,0 +1,118 @@
+"""Shows other clusters that nodes are running on a prefix (shell).
+
+Each node regularly commits an offset of the owner topic to the group of the same name, so nothing grows. The commit's
+metadata lists the running nodes as `ID:BEAT` entries. A node changes its own entry, drops entries that have been silent
+for `SILENCE_S`, and removes its entry when it stops. No clocks are compared. Concurrent commits can undo each other's
+change, which the next heartbeat repairs; an undone removal only makes a takeover wait for the silence.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import time
+import zlib
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+from quorate.cluster.kafka.queries.group_offsets import committed_of
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.topics import owner_topic
+from quorate.cluster.watched_thread import WatchedThread
+
+PARTITION = 0  # the owner topic has only one
+BEAT_EVERY_S = 1.0
+SILENCE_S = 6.0  # after this long without a heartbeat, a node counts as dead
+LOOK_EVERY_S = 0.25
+ASK_S = 2.0
+ENTRIES_MAX = 100  # Kafka accepts 4,096 bytes of metadata by default
+
+_log = logging.getLogger(__name__)
+
+
+class Heartbeat:
+    """The heartbeat of one node. `node` identifies it across restarts."""
+
+    def __init__(
+        self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Callable[[BaseException], None]
+    ) -> None:
+        self._kafka, self._topic, self._id = kafka, owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
+        self._first_seen: dict[str, float] = {}  # by entry of another node
+        self._thread = WatchedThread("heartbeat", self._run, failed)
+        self.start = self._thread.start
+        self.offset = 0  # the end of the owner topic as far as it is known, so that monitoring shows no lag
+
+    def stop(self) -> None:
+        """Remove this node's entry, so that a takeover need not wait. It gives up soon if Kafka is unreachable."""
+        self._thread.stop(ASK_S)
+
+    def _run(self) -> None:
+        with closing(_client(self._kafka, self._topic)) as client:
+            failures = 0
+            while not self._thread.stopping.is_set():
+                try:
+                    self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
+                    failures = 0
+                except KafkaException as error:
+                    failures += 1
+                    if failures == SILENCE_S // BEAT_EVERY_S:
+                        _log.warning("heartbeat_not_stored group=%s why=%s", self._topic, error.args[0].str())
+                self._thread.stopping.wait(BEAT_EVERY_S)
+            with suppress(KafkaException):
+                self._commit(client, [])
+
+    def _commit(self, client: Consumer, own: list[str]) -> None:
+        offset, entries = _read(client, self._topic, ASK_S)
+        now = time.monotonic()
+        self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
+        others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
+        metadata = " ".join([*own, *others][:ENTRIES_MAX])
+        commit = TopicPartition(self._topic, PARTITION, max(offset, self.offset), metadata)
+        for part in client.commit(offsets=[commit], asynchronous=False):
+            if part.error is not None:
+                raise KafkaException(part.error)
+
+
+def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> bool:
+    """Return whether a node is still running after `within_s`, which must exceed `SILENCE_S`. Raises `Unavailable`.
+
+    It returns immediately if all nodes have shut down gracefully.
+    """
+    topic = owner_topic(prefix)
+    with closing(_client(kafka, topic)) as client:
+        try:
+            entries = _read(client, topic, within_s)[1]
+            began = changed = asked = time.monotonic()
+            while entries and asked - changed < SILENCE_S:
+                if changed > began and asked - began >= within_s:
+                    return True
+                time.sleep(LOOK_EVERY_S)
+                before, asked = entries, time.monotonic()
+                entries = _read(client, topic, ASK_S)[1]
+                if entries != before:
+                    changed = time.monotonic()
+        except KafkaException as error:
+            raise Unavailable(f"the heartbeats in group {topic} cannot be read: {error.args[0].str()}") from error
+    return False
+
+
+def _client(kafka: KafkaAccess | str, group: str) -> Consumer:
+    own = {
+        "group.id": group,
+        "enable.auto.commit": False,
+        "session.timeout.ms": int(SILENCE_S * 1000),  # bounds how long a commit waits for a coordinator
+        "reconnect.backoff.max.ms": 1000,  # heartbeats must resume soon after a Kafka outage
+        "log_level": 0,
+    }
+    return Consumer(KafkaAccess.of(kafka).client(own))
+
+
+def _read(client: Consumer, topic: str, timeout_s: float) -> tuple[int, list[str]]:
+    client.poll(0)  # discards the connection errors that would otherwise pile up
+    [found] = committed_of(client, [TopicPartition(topic, PARTITION)], timeout_s)
+    if found.error is not None:
+        raise KafkaException(found.error)
+    return found.offset, (found.metadata or "").split()
