@@ -8,16 +8,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables.limits import LimitsTable, Verb, command
+from quorate.cluster.engine.tables.limit_commands import Verb, command, parse_change
+from quorate.cluster.engine.tables.limits import LimitsTable
 from quorate.cluster.engine.tables.operator_rules import OperatorRules, Verdict
 from quorate.consensus import Context
 
 pytestmark = pytest.mark.unit
 
 SUBJECTS = ["handler:a", "handler:b", "lane:cpu-short", "lane:io-long"]
+VERBS = [Verb.SET, Verb.CLEAR, Verb.PAUSE, Verb.RESUME, Verb.PURGE]
 ASKED = st.lists(
-    st.tuples(st.sampled_from(list(Verb)), st.sampled_from(SUBJECTS), st.integers(1, 3), st.integers(0, 50)),
-    max_size=40,
+    st.tuples(st.sampled_from(VERBS), st.sampled_from(SUBJECTS), st.integers(1, 3), st.integers(0, 50)), max_size=40
 )
 
 Asked = list[tuple[Verb, str, int, int]]
@@ -28,7 +29,7 @@ def after(asked: Asked) -> LimitsTable:
     table = LimitsTable()
     for verb, subject, value, time_ms in asked:
         where = Context(proposer=1, time_ms=time_ms, sessions=nothing, blocks=nothing, executed=nothing)
-        table.apply(command(verb, subject, value if verb is Verb.SET else None, "x"), where)
+        table.apply(command(parse_change(verb, subject, value if verb is Verb.SET else None, "x")), where)
     return table
 
 
@@ -41,12 +42,13 @@ def last(asked: Asked, subject: str, verbs: tuple[Verb, ...]) -> tuple[Verb, int
 def test_what_is_in_force_is_what_was_asked_last(asked: Asked) -> None:
     state = after(asked).state
     for subject in SUBJECTS:
+        key = parse_change("pause", subject, None, "x").subject
         number = last(asked, subject, (Verb.SET, Verb.CLEAR))
-        assert state.value(subject) == (number[1] if number and number[0] is Verb.SET else None)
+        assert state.value(key.kind, key.name) == (number[1] if number and number[0] is Verb.SET else None)
         pause = last(asked, subject, (Verb.PAUSE, Verb.RESUME))
-        assert (subject in state.paused) == (pause is not None and pause[0] is Verb.PAUSE)
+        assert (key in state.paused) == (pause is not None and pause[0] is Verb.PAUSE)
         purges = [time_ms for verb, of, _, time_ms in asked if of == subject and verb is Verb.PURGE]
-        assert (state.purged[subject].at_ms if subject in state.purged else None) == max(purges, default=None)
+        assert (state.purged[key].at_ms if key in state.purged else None) == max(purges, default=None)
 
 
 @given(ASKED)

@@ -19,7 +19,6 @@ PROGRESS_MAX = 100
 HANDLERS_MAX = 1000
 PARAMETERS_CHARACTERS_MAX = 20_000  # of all handlers; what is not told is taken to fit any call
 NOTE_CHARACTERS_MAX = 100
-LIMITS_COMMAND_VERSION = 2  # the newest that `tables/limits.py` applies
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +43,6 @@ def encode_news(news: NodeNews) -> bytes:
     told = {
         "name": news.name,
         "api": news.api,
-        "limits": LIMITS_COMMAND_VERSION,
         "zones": news.knows_zones,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
@@ -100,14 +98,6 @@ def decode_news(status: bytes) -> NodeNews:
         )
     except (ValueError, TypeError, AttributeError):
         return NodeNews()
-
-
-def limits_version(status: bytes) -> int | None:
-    """Return the newest version of the limits command that the sender knows, or None if it has sent no news yet."""
-    try:
-        return int(json.loads(status).get("limits", 1))  # releases before 0.3 do not report it
-    except (ValueError, TypeError, AttributeError):
-        return None
 
 
 def _parked(tasks: Mapping[str, int], partitions: int) -> ParkedSeen:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
 from quorate.cluster.engine.load.admission import LaneBacklog
-from quorate.cluster.engine.tables.limits import Change
+from quorate.cluster.engine.tables.limit_commands import Change
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
@@ -119,7 +119,7 @@ class _Words:
                 "`quorate nodes` shows which nodes are missing",
             )
         for one in facts.paused:
-            sort, _, name = one.subject.partition(":")
+            sort, name = one.subject.kind, one.subject.name
             yield (
                 f"{sort}-paused",
                 f"{sort} {name!r} was paused by {one.who} at {self._at(one.at_ms)}: resume it with `quorate resume {one.subject}`",

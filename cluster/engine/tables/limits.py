@@ -1,270 +1,200 @@
-"""Limits: what operators changed while it runs, replicated: numbers, pauses and purges, each with who and when.
+"""The replicated table of what operators changed: limits, pauses, purges, drained nodes and renamed handlers.
 
-A *subject* is `handler:NAME`, `lane:NAME`, `source:NAME` (where handlers come from) or the name of a number (`workers` ..). Numbers are set
-and cleared; the others are paused and resumed; handlers and lanes can also be purged: what was submitted up to that moment is dropped. The
-moment is the proposer's clock, as it stands in the entry, so that all nodes agree; whose clock is wrong purges too little or too much by as
-much.
-The state is a frozen value that is replaced as a whole: any thread may read it, and freezing it costs nothing.
+A purge drops what was submitted up to the proposer's wall clock, as recorded in the log entry, so all nodes agree on it. A
+proposer with a wrong clock purges too little or too much. The state is immutable, so any thread may read it.
 """
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from types import MappingProxyType
 from typing import Any
 
 import msgpack
 
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.engine.tables import legacy_limits
+from quorate.cluster.engine.tables.limit_commands import (
+    OPCODE,
+    REMOVING,
+    Change,
+    Kind,
+    Subject,
+    Verb,
+    check,
+    read_command,
+)
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
-OPCODE = 65
-SUBJECTS_MAX = 1000  # of each: numbers, pauses, purges; all are sent to new nodes and shown in one table
+SUBJECTS_MAX = 1000  # for limits, for purges, and for pauses, drains and renames together
 HISTORY_MAX = 200
-NAME_CHARACTERS_MAX = 200  # as the executor's
-WHO_CHARACTERS_MAX = 200
-PURGE = "purge:"  # `clear purge:handler:NAME` forgets a purge
-
-NUMBERS = {  # subject -> least and greatest value
-    "workers": (1, 256),
-    "io-threads": (1, 1024),  # slots that a runner's table has
-    "loop-tasks": (1, 1024),
-    "max-backlog-s": (1, 366 * 86_400),
-}
-RUNNING = (1, 10_000)  # of a handler or lane at once on each node; none at all is a pause
-# Version 2 of the command (release 0.3) may set a value up to `LARGE_MAX`. Version 1 keeps its bounds forever, so that old
-# log entries replay to the same state. Snapshots are the same in both.
-COMMAND_VERSION = 2
-LARGE_MAX = 60_000_000
-
-
-class Verb(enum.StrEnum):
-    """A `str`, as it travels in commands."""
-
-    SET = "set"
-    CLEAR = "clear"
-    PAUSE = "pause"
-    RESUME = "resume"
-    PURGE = "purge"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
-    """`value` of SET only. `at_ms`: wall clock of the node that proposed it."""
-
-    number: int
-    at_ms: int
-    who: str
-    verb: Verb
-    subject: str
-    value: int | None = None
-
-
-_NOTHING: Mapping[str, Change] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitsState:
-    """What is in force, each with the change that made it so. `number` counts the changes since the beginning of the group."""
+    """What is in force, each with the change that caused it.
+
+    Attributes:
+        number: The number of changes since the cluster was created.
+        renames: By old and new name. Two nodes can rename one handler at the same time, so an old name may occur twice.
+        is_typed: A typed command has changed the state, so no member needs snapshots in the format of 0.2 anymore.
+    """
 
     number: int = 0
-    numbers: Mapping[str, Change] = field(default_factory=lambda: _NOTHING)
-    paused: Mapping[str, Change] = field(default_factory=lambda: _NOTHING)
-    purged: Mapping[str, Change] = field(default_factory=lambda: _NOTHING)
+    numbers: Mapping[Subject, Change] = field(default_factory=dict)
+    paused: Mapping[Subject, Change] = field(default_factory=dict)
+    purged: Mapping[Subject, Change] = field(default_factory=dict)
+    drains: Mapping[str, Change] = field(default_factory=dict)
+    renames: Mapping[tuple[str, str], Change] = field(default_factory=dict)
     history: tuple[Change, ...] = ()
+    is_typed: bool = False
 
-    def value(self, subject: str) -> int | None:
-        change = self.numbers.get(subject)
+    def value(self, kind: Kind, name: str = "") -> int | None:
+        change = self.numbers.get(Subject(kind, name))
         return None if change is None else change.value
 
+    def values(self, kind: Kind) -> dict[str, int]:
+        """Return the limits of one kind by name."""
+        return {name: change.value or 1 for name, change in _named(kind, self.numbers).items()}
+
+    def in_force(self, change: Change) -> Change | None:
+        """Return the earlier change that this one would replace or remove."""
+        section, key = _place(change)
+        found: Change | None = getattr(self, section).get(key)
+        return found
+
     def for_executor(self) -> Limits:
-        """The part that each node's executor obeys."""
+        """Return the limits that apply to each node's executor."""
         return Limits(
-            workers=self.value("workers"),
-            io_threads_max=self.value("io-threads"),
-            loop_tasks_max=self.value("loop-tasks"),
-            handlers={name: change.value or 1 for name, change in _named("handler:", self.numbers)},
-            lanes={Lane(name): change.value or 1 for name, change in _named("lane:", self.numbers)},
-            paused_handlers=frozenset(name for name, _ in _named("handler:", self.paused)),
-            paused_lanes=frozenset(Lane(name) for name, _ in _named("lane:", self.paused)),
+            workers=self.value(Kind.WORKERS),
+            io_threads_max=self.value(Kind.IO_THREADS),
+            loop_tasks_max=self.value(Kind.LOOP_TASKS),
+            handlers=self.values(Kind.HANDLER),
+            lanes={Lane(name): value for name, value in self.values(Kind.LANE).items()},
+            paused_handlers=self.paused_handlers(),
+            paused_lanes=frozenset(map(Lane, self.paused_lanes())),
         )
 
     def paused_handlers(self) -> frozenset[str]:
-        return frozenset(name for name, _ in _named("handler:", self.paused))
+        return frozenset(_named(Kind.HANDLER, self.paused))
 
     def paused_lanes(self) -> frozenset[str]:
-        return frozenset(name for name, _ in _named("lane:", self.paused))
+        return frozenset(_named(Kind.LANE, self.paused))
 
     def paused_sources(self) -> frozenset[str]:
-        return frozenset(name for name, _ in _named("source:", self.paused))
+        return frozenset(_named(Kind.SOURCE, self.paused))
 
     def purged_handlers(self) -> dict[str, int]:
-        """Name -> all submitted up to this moment, in ms, is dropped."""
-        return {name: change.at_ms for name, change in _named("handler:", self.purged)}
+        """Return, by name, the time in milliseconds up to which submitted tasks are dropped."""
+        return {name: change.at_ms for name, change in _named(Kind.HANDLER, self.purged).items()}
 
     def purged_lanes(self) -> dict[str, int]:
-        return {name: change.at_ms for name, change in _named("lane:", self.purged)}
+        return {name: change.at_ms for name, change in _named(Kind.LANE, self.purged).items()}
 
 
 class LimitsTable:
-    """`state` may be read by any thread. `on_change` is called on the ledger's thread and must only set or queue."""
+    """`state` may be read by any thread. `on_change` is called on the ledger's thread and must not block."""
 
     name = "limits"
-    version = 1
-    opcodes = (OPCODE,)
+    version = (
+        1  # typed rows are marked in the piece, and occur only in snapshots that 0.2 refuses for the cluster version
+    )
+    opcodes = (legacy_limits.OPCODE, OPCODE)
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self.state = LimitsState()
         self._on_change = on_change
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """-> [number of the change, its time in ms]; of the newest change when it changed nothing."""
-        match command:
-            case [int(), str(verb), str(subject), None | int() as value, str(who)] if verb in tuple(Verb):
-                state = changed(self.state, Verb(verb), subject, value, who=who, at_ms=context.time_ms)
-            case [int(), Verb.SET, str(subject), int(value), str(who), 2]:
-                state = changed(self.state, Verb.SET, subject, value, who=who, at_ms=context.time_ms, is_large=True)
-            case _:
-                raise CommandRefused("malformed change of a limit")
+        """Return the number and the time of the newest change, which is an earlier one if this command had no effect."""
+        change: Change | None
+        if command[0] == OPCODE:
+            change = read_command(command)
+            check(change, is_in_force=self.state.in_force(change) is not None)
+        else:
+            change = legacy_limits.read_command(command)
+        state = self.state if change is None else changed(self.state, replace(change, at_ms=context.time_ms))
         if state is not self.state:
-            self.state = state
+            self.state = replace(state, is_typed=state.is_typed or command[0] == OPCODE)
             self._on_change()
-        newest = self.state.history[-1] if self.state.history else None
-        return [self.state.number, context.time_ms if newest is None else newest.at_ms]
+        return [state.number, state.history[-1].at_ms if state.history else context.time_ms]
 
     def freeze(self) -> Iterator[bytes]:
-        state = self.state
-        return (_packed(part) for part in (state,))
+        return map(_packed, (self.state,))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self.state = _unpacked(pieces[0]) if pieces else LimitsState()
         self._on_change()
 
 
-def command(verb: Verb, subject: str, value: int | None, who: str) -> list[Any]:
-    """For `KeyService.command`."""
-    return [OPCODE, str(verb), subject, value, who[:WHO_CHARACTERS_MAX]]
+def changed(state: LimitsState, change: Change) -> LimitsState:
+    """Return the state after a valid change, or `state` itself if it has no effect. Raises `CommandRefused` when full."""
+    section, key = _place(change)
+    before, entries = state.in_force(change), dict(getattr(state, section))
+    change = replace(change, number=state.number + 1)
+    if change.verb in REMOVING:
+        if entries.pop(key, None) is None:
+            return state
+    elif before is None:
+        pauses = len(state.paused) + len(state.drains) + len(state.renames)
+        if (len(entries) if section in ("numbers", "purged") else pauses) >= SUBJECTS_MAX:
+            raise CommandRefused(  # this text is part of the ledger's hash
+                f"{SUBJECTS_MAX} of this kind are in force already: clear, resume, or `limit clear purge:..` one first"
+            )
+        entries[key] = change
+    elif change.verb is Verb.PURGE:  # a slower clock must not bring purged tasks back
+        entries[key] = change = replace(change, at_ms=max(change.at_ms, before.at_ms))
+    elif change.value == before.value:
+        return state
+    else:
+        entries[key] = change
+    sections: dict[str, Any] = {section: entries}
+    return replace(state, number=change.number, history=(*state.history, change)[-HISTORY_MAX:], **sections)
 
 
-def large_command(subject: str, value: int, who: str) -> list[Any]:
-    """Return a command that sets a value above `RUNNING`. Propose it only when every node knows `COMMAND_VERSION`."""
-    return [*command(Verb.SET, subject, value, who), COMMAND_VERSION]
+def _place(change: Change) -> tuple[str, object]:
+    """Return the field of `LimitsState` that a change affects, and its key there."""
+    subject = change.subject
+    match change.verb:
+        case Verb.SET | Verb.CLEAR:
+            return "numbers", subject
+        case Verb.PURGE | Verb.FORGET_PURGE:
+            return "purged", subject
+        case Verb.RENAME | Verb.UNRENAME:
+            return "renames", (subject.name, change.new_name)
+        case Verb.PAUSE | Verb.RESUME:
+            return ("drains", subject.name) if subject.kind is Kind.NODE else ("paused", subject)
 
 
-def changed(
-    state: LimitsState, verb: Verb, subject: str, value: int | None, *, who: str, at_ms: int, is_large: bool = False
-) -> LimitsState:
-    """The state after the change; the very same one when it changes nothing. Raises `CommandRefused`."""
-    if len(who) > WHO_CHARACTERS_MAX:
-        raise CommandRefused(f"the name of who changes a limit has more than {WHO_CHARACTERS_MAX} characters")
-    if (verb is Verb.SET) != (value is not None):
-        raise CommandRefused("a limit is set to a whole number" if verb is Verb.SET else f"{verb} takes no number")
-    change = Change(number=state.number + 1, at_ms=at_ms, who=who, verb=verb, subject=subject, value=value)
-    match verb:
-        case Verb.SET:
-            least, greatest = _bounds(subject)
-            if is_large and subject not in NUMBERS:
-                greatest = LARGE_MAX
-            if not least <= (value or 0) <= greatest:
-                raise CommandRefused(f"{subject} is {value}: use {least} to {greatest}")
-            if state.value(subject) == value:
-                return state
-            return _recorded(replace(state, numbers=_with(state.numbers, change)), change)
-        case Verb.CLEAR if subject.startswith(PURGE):
-            gone = subject.removeprefix(PURGE)
-            if gone not in state.purged:
-                return state
-            return _recorded(replace(state, purged=_without(state.purged, gone)), change)
-        case Verb.CLEAR:
-            _bounds(subject)
-            if subject not in state.numbers:
-                return state
-            return _recorded(replace(state, numbers=_without(state.numbers, subject)), change)
-        case Verb.PAUSE:
-            _check_pause(subject)
-            if subject in state.paused:
-                return state
-            return _recorded(replace(state, paused=_with(state.paused, change)), change)
-        case Verb.RESUME:
-            _check_pause(subject)
-            if subject not in state.paused:
-                return state
-            return _recorded(replace(state, paused=_without(state.paused, subject)), change)
-        case Verb.PURGE:
-            _check_work(subject)
-            before = state.purged.get(subject)
-            if before is not None and before.at_ms > at_ms:  # by a faster clock: what is dropped stays dropped
-                change = replace(change, at_ms=before.at_ms)
-            return _recorded(replace(state, purged=_with(state.purged, change)), change)
-
-
-def _recorded(state: LimitsState, change: Change) -> LimitsState:
-    return replace(state, number=change.number, history=(*state.history, change)[-HISTORY_MAX:])
-
-
-def _with(changes: Mapping[str, Change], change: Change) -> Mapping[str, Change]:
-    if change.subject not in changes and len(changes) >= SUBJECTS_MAX:
-        raise CommandRefused(
-            f"{SUBJECTS_MAX} of this kind are in force already: clear, resume, or `limit clear {PURGE}..` one first"
-        )
-    return MappingProxyType({**changes, change.subject: change})
-
-
-def _without(changes: Mapping[str, Change], subject: str) -> Mapping[str, Change]:
-    return MappingProxyType({name: change for name, change in changes.items() if name != subject})
-
-
-def _bounds(subject: str) -> tuple[int, int]:
-    if subject in NUMBERS:
-        return NUMBERS[subject]
-    _check_work(subject, f"handler:NAME, lane:NAME, {', '.join(NUMBERS)}")
-    return RUNNING
-
-
-def _check_pause(subject: str) -> None:
-    what, _, name = subject.partition(":")
-    if what == "source" and 0 < len(name) <= NAME_CHARACTERS_MAX:
-        return
-    _check_work(subject, "handler:NAME, lane:NAME or source:NAME")
-
-
-def _check_work(subject: str, expected: str = "handler:NAME or lane:NAME") -> None:
-    what, _, name = subject.partition(":")
-    if what == "lane" and name not in LANES:
-        raise CommandRefused(f"no lane {name[:50]!r}: lanes are {', '.join(LANES)}")
-    if what == "handler" and not 0 < len(name) <= NAME_CHARACTERS_MAX:
-        raise CommandRefused(f"a handler's name has 1 to {NAME_CHARACTERS_MAX} characters")
-    if what not in ("handler", "lane"):
-        raise CommandRefused(f"nothing is named {subject[:50]!r}: use {expected}")
-
-
-def _named(start: str, changes: Mapping[str, Change]) -> Iterator[tuple[str, Change]]:
-    return ((subject.removeprefix(start), change) for subject, change in changes.items() if subject.startswith(start))
+def _named(kind: Kind, changes: Mapping[Subject, Change]) -> dict[str, Change]:
+    return {subject.name: change for subject, change in changes.items() if subject.kind is kind}
 
 
 def _packed(state: LimitsState) -> bytes:
-    maps = [[_row(change) for change in each.values()] for each in (state.numbers, state.paused, state.purged)]
-    return bytes(msgpack.packb([state.number, *maps, [_row(change) for change in state.history]]))
-
-
-def _row(change: Change) -> list[Any]:
-    return [change.number, change.at_ms, change.who, str(change.verb), change.subject, change.value]
+    """Return `[number, limits, pauses, purges, history]`, followed by `True` if the rows are typed."""
+    pauses = [*state.paused.values(), *state.drains.values(), *state.renames.values()]
+    pauses.sort(key=lambda change: change.number)
+    row = _row if state.is_typed else legacy_limits.row
+    rows = [list(map(row, each)) for each in (state.numbers.values(), pauses, state.purged.values(), state.history)]
+    return bytes(msgpack.packb([state.number, *rows, *([True] if state.is_typed else [])]))
 
 
 def _unpacked(piece: bytes) -> LimitsState:
-    number, numbers, paused, purged, history = msgpack.unpackb(piece)
-    maps = [
-        MappingProxyType({change.subject: change for change in map(_change, rows)})
-        for rows in (numbers, paused, purged)
-    ]
-    return LimitsState(
-        number=number, numbers=maps[0], paused=maps[1], purged=maps[2], history=tuple(map(_change, history))
-    )
+    number, numbers, pauses, purged, history, *typed = msgpack.unpackb(piece)
+    read_row = _read_row if typed else legacy_limits.read_row
+    sections: dict[str, Any] = {}
+    for change in map(read_row, (*numbers, *pauses, *purged)):
+        section, key = _place(change)
+        sections.setdefault(section, {})[key] = change
+    return LimitsState(number=number, history=tuple(map(read_row, history)), is_typed=bool(typed), **sections)
 
 
-def _change(row: list[Any]) -> Change:
-    number, at_ms, who, verb, subject, value = row
-    return Change(number=number, at_ms=at_ms, who=who, verb=Verb(verb), subject=subject, value=value)
+def _row(change: Change) -> list[Any]:
+    kind, name = str(change.subject.kind), change.subject.name
+    return [change.number, change.at_ms, change.who, str(change.verb), kind, name, change.value, change.new_name]
+
+
+def _read_row(row: list[Any]) -> Change:
+    number, at_ms, who, verb, kind, name, value, new_name = row
+    subject = Subject(Kind(kind), name)
+    return Change(number=number, at_ms=at_ms, who=who, verb=Verb(verb), subject=subject, value=value, new_name=new_name)

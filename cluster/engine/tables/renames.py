@@ -1,10 +1,7 @@
-"""Renames of handlers: tasks of a name that no node has run under another one (pure).
+"""Handler renames: tasks of a handler that no node has run under its new name.
 
-A rename holds where a task would have to wait, or would be refused, because nobody has its handler. As long as some node has it, nothing is
-renamed. Renames may follow one another over the years: `resize` became `scale`, which became `picture`.
-
-They stand in the replicated limits as pauses of a source that cannot exist, `source:OLD => NEW`. Nodes of version 0.1 keep the same table
-so, and pass over them (docs/decisions/0027-renames-are-pauses.md).
+A rename has no effect while some node still has the old handler. Renames can form a chain: `resize` became `scale`, which
+became `picture`.
 """
 
 from __future__ import annotations
@@ -12,15 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
-from quorate.cluster.engine.tables.limits import NAME_CHARACTERS_MAX, Change, LimitsState
+from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.values.refusals import no_handler
-
-ARROW = " => "
-SOURCE = "source:"
 
 
 class Rename(NamedTuple):
-    """`at_ms`: when, by the wall clock of the node that took it."""
+    """`at_ms` is the wall clock of the node that proposed the rename."""
 
     old: str
     new: str
@@ -28,25 +22,13 @@ class Rename(NamedTuple):
     at_ms: int = 0
 
 
-def subject_of(old: str, new: str) -> str:
-    """In the table of limits."""
-    return f"{SOURCE}{old}{ARROW}{new}"
-
-
-def rename_in(change: Change) -> Rename | None:
-    """None: this change is about something else."""
-    old, arrow, new = change.subject.removeprefix(SOURCE).partition(ARROW)
-    return Rename(old, new, change.who, change.at_ms) if arrow and change.subject.startswith(SOURCE) else None
-
-
 def renames_of(state: LimitsState) -> dict[str, Rename]:
-    """By old name. Of two that were made at the same moment on two nodes the later one counts."""
-    changes = sorted(state.paused.values(), key=lambda change: change.number)
-    return {rename.old: rename for rename in map(rename_in, changes) if rename is not None}
+    """Return the renames by old name. If two nodes renamed one handler concurrently, the later change wins."""
+    return {old: Rename(old, new, change.who, change.at_ms) for (old, new), change in state.renames.items()}
 
 
 def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], bool]) -> Rename | None:
-    """Under which name that some node has tasks of `old` run now; None: under their own, or not at all."""
+    """Follow the renames of `old` to the first handler that some node has. Return None if `old` exists or none does."""
     if old not in renames or is_known(old):
         return None
     name, at_ms, passed = old, 0, set[str]()
@@ -60,11 +42,9 @@ def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], 
 
 
 def refuse_rename(renames: Mapping[str, Rename], old: str, new: str, known: Collection[str]) -> str:
-    """Why this makes no sense, "" if it does. `known`: the handlers that some node has."""
-    if not old or not new or ARROW in old + new:
-        return f"a handler name must not be empty or contain {ARROW!r}"
-    if len(old) + len(new) + len(ARROW) > NAME_CHARACTERS_MAX:
-        return f"the old and new names together must not be longer than {NAME_CHARACTERS_MAX - len(ARROW)} characters"
+    """Return why the rename is invalid, or "" if it is valid. `known` are the handlers that some node has."""
+    if not old or not new:
+        return "a handler name must not be empty"
     if old == new:
         return f"{old!r} is both the old and the new name"
     before = renames.get(old)

@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from quorate.cluster.engine.members.missing_handlers import ParkedSeen, waiting_for_nobody
-from quorate.cluster.engine.tables.limits import Verb
+from quorate.cluster.engine.tables.limit_commands import Verb
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.renames import refuse_rename, subject_of
+from quorate.cluster.engine.tables.renames import refuse_rename
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.values.errors import Refused
@@ -64,12 +64,12 @@ class MissingHandlers:
         """`new` "": not any more. Raises `Refused`, `Unavailable`. Safe to repeat."""
         if not new:
             while (found := self._rules().renames.get(old)) is not None:  # two, if they were made at the same moment
-                self._changes.limit(Verb.RESUME, subject_of(old, found.new), None, who=who, timeout_s=timeout_s)
+                self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
         known = {*self._others.directory().readers, *self._own}
         if why := refuse_rename(self._rules().renames, old, new, known):
             raise Refused(why)
-        self._changes.limit(Verb.PAUSE, subject_of(old, new), None, who=who, timeout_s=timeout_s)
+        self._changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
 
     def _waiting(self) -> tuple[dict[str, int], bool]:
         seen = [self._seen(), *(news.parked for news in self._others.news())]

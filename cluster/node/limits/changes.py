@@ -1,6 +1,6 @@
-"""What operators change of the whole cluster through a node: limits and the group of members (shell).
+"""Changes to the limits and the membership, which operators make through any node.
 
-Both go through the ledger. "Not changed", "perhaps changed" and "refused" are told apart, as they need different reactions.
+Callers react differently to "not changed", "possibly changed" and "refused", so the errors distinguish them.
 """
 
 from __future__ import annotations
@@ -9,20 +9,31 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
-from quorate.cluster.engine.members.node_news import limits_version
-from quorate.cluster.engine.tables.drains import NODE, drained_nodes, is_drain, refuse_drain, stored_drain
-from quorate.cluster.engine.tables.limits import Verb, command
-from quorate.cluster.engine.tables.totals import is_over_all, set_command, stored_subject
+from quorate.cluster.engine.tables import legacy_limits
+from quorate.cluster.engine.tables.cluster_version import VersionTable
+from quorate.cluster.engine.tables.drains import drained_nodes, refuse_drain
+from quorate.cluster.engine.tables.limit_commands import (
+    CLUSTER_WIDE,
+    Change,
+    Kind,
+    Subject,
+    Verb,
+    check,
+    command,
+    parse_change,
+)
 from quorate.cluster.kafka.eviction import is_refused
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.submitting.unique_store import UNIQUE_VALUE
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, still_unique
-from quorate.consensus import ConsensusError, KeyService, NoQuorum
+from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 
 APPLIED_WITHIN_S = 2.0  # a changed limit governs this node before its caller hears of it
+SWITCH_WAIT_S = 2.0  # a new cluster switches to the current version just after its first election
 
 _log = logging.getLogger(__name__)
 
@@ -34,7 +45,7 @@ def ledger_errors(shows_it: str) -> Iterator[None]:
         yield
     except NoQuorum as error:
         raise Unavailable(f"nothing was changed: {error}") from error
-    except RefusedByLedger as error:
+    except (RefusedByLedger, CommandRefused) as error:
         raise Refused(str(error)) from error
     except (ConsensusError, TimeoutError) as error:
         raise Unavailable(f"the change may or may not have been applied; check with `{shows_it}`: {error}") from error
@@ -43,8 +54,8 @@ def ledger_errors(shows_it: str) -> Iterator[None]:
 class OperatorChanges:
     """Thread-safe. All raise `Refused` or `Unavailable`, and are safe to repeat."""
 
-    def __init__(self, keys: KeyService, limiting: LimitsInForce) -> None:
-        self._keys, self._limiting = keys, limiting
+    def __init__(self, keys: KeyService, limiting: LimitsInForce, version: VersionTable) -> None:
+        self._keys, self._limiting, self._version = keys, limiting, version
 
     def await_majority(self, timeout_s: float) -> None:
         try:
@@ -53,31 +64,40 @@ class OperatorChanges:
             raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
     def limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> None:
-        """Returns when it governs this node."""
-        if verb not in tuple(Verb):
-            raise Refused(f"unknown limit action {verb[:20]!r}: use one of {', '.join(Verb)}")
-        deadline = time.monotonic() + timeout_s
+        """Make the change that a user asks for, and return when it applies on this node."""
         with ledger_errors("quorate limit list"):
-            who = who or "unknown"
-            change = command(Verb(verb), stored_drain(stored_subject(subject)), value, who)
-            if verb == Verb.SET and is_over_all(subject) and value is not None:
-                self._keys.share([], timeout_s=timeout_s)  # refused while a member does not know it
-                change = set_command(subject, value, who, self._limits_versions())
-            if verb == Verb.PAUSE and is_drain(subject):
-                self._check_drain(subject.removeprefix(NODE))
-            number, at_ms = self._keys.command(change, timeout_s=timeout_s)
-        self._limiting.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
-        while verb == Verb.PURGE and time.time() * 1000 < at_ms + 1 and time.monotonic() < deadline:
-            time.sleep(0.0005)  # what the caller submits from now on is not of the purged millisecond
+            self._propose(parse_change(verb, subject, value, who or "unknown"), timeout_s)
 
-    def _limits_versions(self) -> dict[str, int | None]:
-        """Return the version of the limits command that each other node reports, voting or not."""
-        keys = self._keys
-        statuses, linked = keys.peer_status(), keys.linked()
-        others = sorted({*keys.nodes(), *linked} - {keys.statistics().node})
-        return {
-            node: limits_version(statuses[node][1]) if node in linked and node in statuses else None for node in others
-        }
+    def rename(self, verb: Verb, old: str, new: str, *, who: str, timeout_s: float) -> None:
+        """Add or remove a rename, and return when that applies on this node. `verb` is RENAME or UNRENAME."""
+        change = Change(verb=verb, subject=Subject(Kind.HANDLER, old), new_name=new, who=who or "unknown")
+        with ledger_errors("quorate limit list"):
+            self._propose(change, timeout_s)
+
+    def _propose(self, change: Change, timeout_s: float) -> None:
+        deadline = time.monotonic() + timeout_s
+        if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
+            self._check_drain(change.subject.name)
+        fields = command(change) if self._version.is_switched else self._command_before_switch(change, timeout_s)
+        number, at_ms = self._keys.command(fields, timeout_s=timeout_s)
+        self._limiting.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
+        while change.verb is Verb.PURGE and time.time() * 1000 < at_ms + 1 and time.monotonic() < deadline:
+            time.sleep(0.0005)  # the caller's next submit must not fall into the purged millisecond
+
+    def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
+        """Return a command that a 0.2 node applies too, or wait briefly for the switch if there is no such command."""
+        check(change, is_in_force=self._limiting.table.state.in_force(change) is not None)
+        if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
+            self._keys.share([], timeout_s=timeout_s)  # refused while a member runs 0.1, which would ignore the limit
+        try:
+            return legacy_limits.command(change)
+        except CommandRefused as error:
+            deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
+            while not self._version.is_switched:
+                if time.monotonic() >= deadline:
+                    raise Refused(f"{error}: finish the upgrade first") from error
+                time.sleep(0.02)
+            return command(change)
 
     def _check_drain(self, node: str) -> None:
         keys = self._keys

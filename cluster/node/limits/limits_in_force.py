@@ -1,15 +1,16 @@
-"""The replicated limits at this node: what operators say about records, and what the executor is told (shell).
+"""Applies the replicated limits on this node.
 
-The ledger's thread replaces the rules and says that something changed. Then one thread tells the executor, which gives back what waits of a
-handler that was paused or purged, so that the rules judge it anew. Every node logs every change with who made it.
+The ledger's thread replaces the rules. Another thread then updates the executor, which returns its queued tasks of whatever
+was paused or purged so that the new rules apply to them. Every node logs every change and who made it.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
+from quorate.cluster.engine.tables.limit_commands import Kind
 from quorate.cluster.engine.tables.limits import LimitsState, LimitsTable
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.totals import totals_of, within
@@ -21,12 +22,15 @@ _log = logging.getLogger(__name__)
 
 
 class LimitsInForce:
-    """`rules` and `room` follow the ledger at once, so that they hold behind a barrier; `apply` tells the executor."""
+    """`rules` follows the ledger immediately, so it is current after a barrier. `apply` updates the executor.
+
+    `on_change` is called on the ledger's thread after the rules were replaced, and must not block.
+    """
 
     def __init__(self, max_backlog_s: float) -> None:
         self.table = LimitsTable(on_change=self._follow)
         self._rules = OperatorRules()
-        self._paused_lanes: frozenset[str] = frozenset()
+        self.on_change: Callable[[], None] = lambda: None
         self.applied = LimitsState()
         self.has_changed = threading.Event()
         self._max_backlog_s = max_backlog_s
@@ -35,30 +39,23 @@ class LimitsInForce:
         self._shares: Mapping[str, int] = {}  # of limits over all nodes, by subject
 
     def _follow(self) -> None:
-        """On the ledger's thread."""
-        state = self.table.state
-        self._rules = OperatorRules.of(state)
-        self._paused_lanes = state.paused_lanes()
+        self._rules = OperatorRules.of(self.table.state)
         self.has_changed.set()
+        self.on_change()
 
     def rules(self) -> OperatorRules:
-        """What operators say about records now. Replaced as a whole."""
         return self._rules
 
-    def room(self, executor: Executor, lane: Lane) -> int:
-        """How many tasks this lane takes now."""
-        return 0 if lane.value in self._paused_lanes else executor.room(lane)
-
     def state(self) -> LimitsState:
-        """As it is applied."""
+        """Return the state that the executor was last given."""
         return self.applied
 
     def max_backlog_s(self) -> float:
-        told = self.applied.value("max-backlog-s")
+        told = self.applied.value(Kind.MAX_BACKLOG_S)
         return self._max_backlog_s if told is None else float(told)
 
     def apply(self, executor: Executor) -> None:
-        """Only by one thread."""
+        """Give the executor the newest limits. Only one thread may call this."""
         state, before = self.table.state, self.applied
         if state.number == before.number:
             return
@@ -77,13 +74,12 @@ class LimitsInForce:
                 change.number,
                 change.who,
                 change.at_ms,
-                change.verb,
-                change.subject,
+                *change.words(),
                 change.value,
             )
 
     def share(self, executor: Executor, shares: Mapping[str, int]) -> None:
-        """This node's shares of limits over all nodes. Any thread."""
+        """Set this node's shares of the cluster-wide limits. Any thread may call this."""
         self._shares = shares
         self._tune(executor, self.applied)
 
@@ -92,6 +88,6 @@ class LimitsInForce:
             executor.tune(within(state.for_executor(), totals_of(state), self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:
-        """Until the change with this number governs this node, or the time is over."""
+        """Wait until the change with this number applies on this node, or until the timeout."""
         with self._applied:
             self._applied.wait_for(lambda: self.applied.number >= number, timeout_s)

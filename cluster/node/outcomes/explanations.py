@@ -7,7 +7,8 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
-from quorate.cluster.engine.tables.limits import Change, LimitsState
+from quorate.cluster.engine.tables.limit_commands import Change
+from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.engine.tables.totals import RATE, TOTAL, tenants_of, totals_of
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.flow.flow_thread import FlowThread
@@ -147,4 +148,4 @@ class Explanations:
 
 
 def _of(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
-    return [change for change in changes if change.subject in subjects]
+    return [change for change in changes if str(change.subject) in subjects]

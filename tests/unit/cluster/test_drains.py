@@ -1,28 +1,21 @@
-"""Drained nodes stand in the replicated limits so that an older node keeps the same table."""
+"""Draining a node, and when that is refused."""
 
 from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.tables.drains import drained_nodes, refuse_drain, shown_drain, stored_drain
-from quorate.cluster.engine.tables.limits import LimitsState, Verb, changed
+from quorate.cluster.engine.tables.drains import drained_nodes, refuse_drain
+from quorate.cluster.engine.tables.limit_commands import parse_change
+from quorate.cluster.engine.tables.limits import LimitsState, changed
 
 pytestmark = pytest.mark.unit
 
 
-def test_a_drained_node_is_a_paused_source_that_no_node_has() -> None:
-    stored = stored_drain("node:n1:7000")
-    assert stored == "source:n1:7000 (drained node)"
-    assert shown_drain(stored) == "node:n1:7000"
-    for other in ("handler:charge", "lane:io-long", "source:shop", "source:old => new"):
-        assert (stored_drain(other), shown_drain(other)) == (other, other)
-
-
 def test_it_is_drained_until_that_is_undone() -> None:
-    state = changed(LimitsState(), Verb.PAUSE, stored_drain("node:n1:7000"), None, who="ada", at_ms=1)
-    state = changed(state, Verb.PAUSE, "source:shop", None, who="ada", at_ms=2)
+    state = changed(LimitsState(), parse_change("pause", "node:n1:7000", None, "ada"))
+    state = changed(state, parse_change("pause", "source:shop", None, "ada"))
     assert drained_nodes(state) == {"n1:7000"}
-    state = changed(state, Verb.RESUME, stored_drain("node:n1:7000"), None, who="ada", at_ms=3)
+    state = changed(state, parse_change("resume", "node:n1:7000", None, "ada"))
     assert drained_nodes(state) == set()
 
 

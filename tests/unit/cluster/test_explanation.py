@@ -6,7 +6,7 @@ import pytest
 
 from quorate.cluster.engine.load.admission import LaneBacklog
 from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
-from quorate.cluster.engine.tables.limits import Change, Verb
+from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
 from quorate.executor import Lane, LaneStatistics, TaskPlace
@@ -16,9 +16,9 @@ pytestmark = pytest.mark.unit
 
 NOW = 1_767_268_800_000  # 2026-01-01 12:00 UTC
 HOUR = 3_600_000
-PAUSE = Change(number=1, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PAUSE, subject="handler:mail")
-LANE_PAUSE = Change(number=2, at_ms=NOW - HOUR, who="bob@h", verb=Verb.PAUSE, subject="lane:io-long")
-PURGE = Change(number=3, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PURGE, subject="handler:mail")
+PAUSE = Change(number=1, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PAUSE, subject=Subject(Kind.HANDLER, "mail"))
+LANE_PAUSE = Change(number=2, at_ms=NOW - HOUR, who="bob@h", verb=Verb.PAUSE, subject=Subject(Kind.LANE, "io-long"))
+PURGE = Change(number=3, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PURGE, subject=Subject(Kind.HANDLER, "mail"))
 REPORT = RunningTask(key=7, handler="report", kind="", lane=Lane.CPU_SHORT, running_s=150.0)
 LANE = LaneStatistics(queued=37, running=2, slots=2)
 

@@ -6,19 +6,22 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.members.node_news import NodeNews, encode_news, limits_version
-from quorate.cluster.engine.tables.limits import (
-    COMMAND_VERSION,
-    HISTORY_MAX,
+from quorate.cluster.engine.tables import legacy_limits
+from quorate.cluster.engine.tables.drains import drained_nodes
+from quorate.cluster.engine.tables.limit_commands import (
     NAME_CHARACTERS_MAX,
     OPCODE,
-    SUBJECTS_MAX,
-    LimitsTable,
+    Change,
+    Kind,
+    Subject,
     Verb,
     command,
+    parse_change,
 )
-from quorate.cluster.engine.tables.totals import set_command, totals_of
-from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.engine.tables.limits import HISTORY_MAX, SUBJECTS_MAX, LimitsTable
+from quorate.cluster.engine.tables.renames import renames_of
+from quorate.cluster.engine.tables.totals import tenants_of, totals_of
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane
 
@@ -42,7 +45,7 @@ class Ledger:
         self.heard += 1
 
     def do(self, verb: str, subject: str, value: int | None = None, who: str = "ann@desk") -> list[int]:
-        answer: list[int] = self.table.apply(command(Verb(verb), subject, value, who), context(self.now_ms))
+        answer: list[int] = self.table.apply(command(parse_change(verb, subject, value, who)), context(self.now_ms))
         return answer
 
 
@@ -57,7 +60,7 @@ def test_what_is_set_is_in_force_with_who_and_when_until_it_is_cleared(ledger: L
     ledger.do("set", "lane:io-long", 7, who="bob@desk")
     limits = ledger.table.state.for_executor()
     assert (limits.handlers, limits.lanes) == ({"pdf": 3}, {Lane.IO_LONG: 7})
-    by_whom = {change.subject: (change.who, change.at_ms) for change in ledger.table.state.numbers.values()}
+    by_whom = {str(change.subject): (change.who, change.at_ms) for change in ledger.table.state.numbers.values()}
     assert by_whom == {"handler:pdf": ("ann@desk", 1000), "lane:io-long": ("bob@desk", 2000)}
     ledger.do("clear", "handler:pdf")
     assert ledger.table.state.for_executor().handlers == {}
@@ -68,7 +71,7 @@ def test_the_sizes_of_pools_reach_the_executor(ledger: Ledger) -> None:
         ledger.do("set", subject, value)
     limits = ledger.table.state.for_executor()
     assert (limits.workers, limits.io_threads_max, limits.loop_tasks_max) == (3, 40, 500)
-    assert ledger.table.state.value("max-backlog-s") == 60
+    assert ledger.table.state.value(Kind.MAX_BACKLOG_S) == 60
 
 
 def test_what_is_paused_is_so_until_it_is_resumed(ledger: Ledger) -> None:
@@ -86,7 +89,7 @@ def test_what_is_paused_is_so_until_it_is_resumed(ledger: Ledger) -> None:
 def test_a_repeat_changes_nothing_and_keeps_who_did_it_first(ledger: Ledger) -> None:
     first = ledger.do("pause", "handler:pdf")
     assert ledger.do("pause", "handler:pdf", who="bob@desk") == first
-    assert ledger.table.state.paused["handler:pdf"].who == "ann@desk"
+    assert ledger.table.state.paused[Subject(Kind.HANDLER, "pdf")].who == "ann@desk"
     assert ledger.do("resume", "handler:other") == first
     assert ledger.do("clear", "workers") == first
     assert ledger.heard == 1
@@ -124,11 +127,17 @@ def test_a_purge_can_be_forgotten(ledger: Ledger) -> None:
         ("set", "nonsense", 1, "handler:NAME"),
         ("set", "lane:gpu", 1, "cpu-short"),
         ("set", "handler:" + "x" * (NAME_CHARACTERS_MAX + 1), 1, "characters"),
-        ("pause", "workers", None, "handler:NAME, lane:NAME or source:NAME"),
+        ("pause", "workers", None, "handler:NAME, lane:NAME, source:NAME or node:NAME"),
         ("purge", "source:modules", None, "handler:NAME or lane:NAME"),
         ("pause", "handler:", None, "characters"),
         ("pause", "handler:pdf", 3, "no number"),
         ("purge", "", None, "handler:NAME"),
+        ("set", "rate:a", 0, "^rate:a is 0: use 1 to"),
+        ("set", "rate:a", 60_000_001, "^rate:a is 60000001: use 1 to 60000000 starts per minute"),
+        ("set", "total:a", 10_001, "^total:a is 10001: use 1 to 10000 concurrent tasks"),
+        ("set", "workers:a", 1, "nothing is named"),
+        ("pause", "total:a", None, "nothing is named"),
+        ("rename", "handler:a", None, "unknown limit action"),
         ("clear", "nonsense", None, "handler:NAME"),
     ],
 )
@@ -142,7 +151,16 @@ def test_what_makes_no_sense_is_refused_in_a_sentence_and_changes_nothing(
 
 @pytest.mark.parametrize(
     "raw",
-    [[OPCODE], [OPCODE, "burn", "workers", 1, "x"], [OPCODE, "set", "workers", "1", "x"], [OPCODE, "set", 1, 1, 1]],
+    [
+        [OPCODE],
+        [OPCODE, "burn", "workers", "", 1, "", "x"],
+        [OPCODE, "set", "gpus", "", 1, "", "x"],
+        [OPCODE, "set", "workers", "", "1", "", "x"],
+        [OPCODE, "set", "workers", "named", 1, "", "x"],
+        [OPCODE, "pause", "handler", "a", None, "b", "x"],
+        [OPCODE, "rename", "handler", "a", None, "", "x"],
+        [OPCODE, "rename", "lane", "io-long", None, "io-short", "x"],
+    ],
 )
 def test_a_malformed_command_is_refused(ledger: Ledger, raw: list[Any]) -> None:
     with pytest.raises(CommandRefused):
@@ -190,30 +208,41 @@ def test_a_snapshot_from_before_limits_existed_is_read_as_no_limits(ledger: Ledg
 
 
 def test_a_rate_of_a_thousand_per_second_is_accepted_and_survives_a_snapshot(ledger: Ledger) -> None:
-    peer = limits_version(encode_news(NodeNews()))
-    assert peer == COMMAND_VERSION
-    ledger.table.apply(set_command("rate:later", 60_000, "ann", {"b:1": peer}), context(1))
+    ledger.do("set", "rate:later", 60_000)
     copy = LimitsTable()
     copy.load(list(ledger.table.freeze()), 1)
     assert totals_of(copy.state) == {"rate:later": 60_000}
 
 
-def test_a_log_entry_that_an_earlier_release_refused_is_still_refused(ledger: Ledger) -> None:
-    with pytest.raises(CommandRefused, match=r"^handler:later \(a minute, all nodes\) is 60000: use 1 to 10000$"):
-        ledger.do("set", "handler:later (a minute, all nodes)", 60_000)
+def test_names_that_look_like_the_old_encodings_mean_only_themselves(ledger: Ledger) -> None:
+    handlers = {"a (all nodes)": 2, "a (a minute, all nodes)": 3, "a (each tenant)": 4}
+    for name, value in handlers.items():
+        ledger.do("set", f"handler:{name}", value)
+    ledger.do("set", "total:a", 5)
+    ledger.do("pause", "source:a => b")
+    ledger.do("pause", "source:n1:7000 (drained node)")
+    rename = Change(verb=Verb.RENAME, subject=Subject(Kind.HANDLER, "x => y"), new_name="z" * 200, who="ann")
+    ledger.table.apply(command(rename), context(1))
+    copy = LimitsTable()
+    copy.load(list(ledger.table.freeze()), ledger.table.version)
+    state = copy.state
+    assert state == ledger.table.state
+    assert state.for_executor().handlers == handlers
+    assert (totals_of(state), tenants_of(state), drained_nodes(state)) == ({"total:a": 5}, {}, set())
+    assert state.paused_sources() == {"a => b", "n1:7000 (drained node)"}
+    assert {old: one.new for old, one in renames_of(state).items()} == {"x => y": "z" * 200}
 
 
-def test_a_large_rate_is_not_proposed_until_every_node_knows_the_command() -> None:
-    old, silent = limits_version(b'{"name": "b"}'), limits_version(b"")
-    with pytest.raises(Refused, match="upgrade b:1 first"):
-        set_command("rate:later", 10_001, "ann", {"b:1": old})
-    with pytest.raises(Unavailable, match="the version of c:1 is not known"):
-        set_command("rate:later", 10_001, "ann", {"b:1": COMMAND_VERSION, "c:1": silent})
-    as_before = [OPCODE, "set", "handler:later (a minute, all nodes)", 10_000, "ann"]
-    assert set_command("rate:later", 10_000, "ann", {"b:1": old, "c:1": silent}) == as_before
+@pytest.mark.parametrize("subject", ["total:a", "rate:a", "tenant:a", "total:"])
+def test_a_typed_command_clears_what_an_old_command_set(ledger: Ledger, subject: str) -> None:
+    ledger.table.apply(legacy_limits.command(parse_change("set", subject, 1, "ann")), context(1))
+    assert list(map(str, ledger.table.state.numbers)) == [subject]
+    ledger.do("clear", subject)
+    assert not ledger.table.state.numbers
 
 
-@pytest.mark.parametrize(("subject", "value"), [("rate:a", 0), ("rate:a", 60_000_001), ("total:a", 10_001)])
-def test_a_limit_out_of_range_is_refused_under_the_name_that_was_given(subject: str, value: int) -> None:
-    with pytest.raises(Refused, match=f"^{subject} is {value}: use 1 to"):
-        set_command(subject, value, "ann", {})
+def test_the_listener_sees_the_new_rules() -> None:
+    limits, seen = LimitsInForce(60), []
+    limits.on_change = lambda: seen.append(set(limits.rules().paused))
+    limits.table.apply(command(parse_change("pause", "handler:pdf", None, "ann")), context(1))
+    assert seen == [{"pdf"}]

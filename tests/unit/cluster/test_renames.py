@@ -12,27 +12,32 @@ from quorate.cluster.engine.members.missing_handlers import ParkedSeen, waiting_
 from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
 from quorate.cluster.engine.parked.parked_names import ParkedNames
 from quorate.cluster.engine.parked.renamed_task import renamed
-from quorate.cluster.engine.tables.limits import LimitsState, Verb, changed
+from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
+from quorate.cluster.engine.tables.limits import LimitsState, changed
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
-from quorate.cluster.engine.tables.renames import Rename, new_name, refuse_rename, renames_of, subject_of
+from quorate.cluster.engine.tables.renames import Rename, new_name, refuse_rename, renames_of
 from quorate.cluster.values.envelope import GUARANTEE, Envelope, decode_envelope, encode_envelope, encode_key
 from quorate.cluster.values.parked_record import encode_parked, read_parked
 
 pytestmark = pytest.mark.unit
 
 
+def change_of(verb: Verb, old: str, new: str, at_ms: int) -> Change:
+    return Change(verb=verb, subject=Subject(Kind.HANDLER, old), new_name=new, who="ann", at_ms=at_ms)
+
+
 def state_of(*pairs: tuple[str, str]) -> LimitsState:
     state = LimitsState()
     for at_ms, pair in enumerate(pairs):
-        state = changed(state, Verb.PAUSE, subject_of(*pair), None, who="ann", at_ms=at_ms)
+        state = changed(state, change_of(Verb.RENAME, *pair, at_ms))
     return state
 
 
 def test_renames_stand_in_the_limits_and_pause_nothing() -> None:
-    state = changed(state_of(("a", "b"), ("a", "c")), Verb.PAUSE, "source:plugins/x", None, who="bob", at_ms=9)
+    state = changed(state_of(("a", "b"), ("a", "c")), parse_change("pause", "source:plugins/x", None, "bob"))
     assert renames_of(state) == {"a": Rename("a", "c", "ann", 1)}, "the later one of two that crossed"
     assert state.paused_handlers() == frozenset()
-    state = changed(state, Verb.RESUME, subject_of("a", "c"), None, who="bob", at_ms=10)
+    state = changed(state, change_of(Verb.UNRENAME, "a", "c", 10))
     assert renames_of(state)["a"].new == "b"
 
 
@@ -53,8 +58,7 @@ def test_a_task_runs_under_the_next_name_that_some_node_has(known: str, found: s
         ("a", "c", "no node has a handler 'c'; there are: b, old, x"),
         ("b", "old", "'old' is itself renamed to 'b'"),
         ("", "b", "must not be empty"),
-        ("a => b", "b", "or contain ' => '"),
-        ("a" * 190, "x" * 10, "longer than 196 characters"),
+        ("a => b", "b", ""),
     ],
 )
 def test_a_rename_that_makes_no_sense_is_refused(old: str, new: str, why: str) -> None:

@@ -5,9 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.engine.load.tenant_queues import WAITS_MAX_S
-from quorate.cluster.engine.tables.limits import LimitsState, Verb, changed
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.totals import shown_subject, stored_subject, tenants_of, totals_of
 from quorate.cluster.node.flow.tenant_gate import LOOK_S, TenantGate
 from quorate.cluster.values.envelope import TENANT, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.refusals import encode_new_task
@@ -73,14 +71,6 @@ def test_it_is_put_aside_after_a_while_and_with_the_session_that_claimed_it() ->
     assert world.sort(now=WAITS_MAX_S) == ([], [1], [])
     world.sort(2, now=WAITS_MAX_S)
     assert world.sort(now=WAITS_MAX_S + LOOK_S, session=SESSION + 1) == ([], [2], [])
-
-
-def test_an_older_node_keeps_the_limit_as_that_of_a_handler_that_cannot_exist() -> None:
-    stored = stored_subject("tenant:charge")
-    assert stored == "handler:charge (each tenant)"
-    assert shown_subject(stored) == "tenant:charge"
-    state = changed(LimitsState(), Verb.SET, stored, 1, who="ada", at_ms=1)
-    assert (tenants_of(state), totals_of(state)) == ({"charge": 1}, {})
 
 
 def test_the_record_tells_tenants_apart_only_where_that_is_needed() -> None:

@@ -1,0 +1,160 @@
+"""The replicated command that sets a limit, pauses, purges, drains a node or renames a handler.
+
+The results of `read_command` and `check` are part of the ledger's hash, including the text of a refusal. Changing what they
+accept or say therefore needs a new opcode.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from typing import Any
+
+from quorate.cluster.values.topics import LANES
+from quorate.consensus import CommandRefused
+
+OPCODE = 71
+NAME_CHARACTERS_MAX = 200  # the same as in the executor
+WHO_CHARACTERS_MAX = 200
+
+
+class Verb(enum.StrEnum):
+    SET = "set"
+    CLEAR = "clear"
+    PAUSE = "pause"
+    RESUME = "resume"
+    PURGE = "purge"
+    FORGET_PURGE = "forget-purge"
+    RENAME = "rename"
+    UNRENAME = "unrename"
+
+
+class Kind(enum.StrEnum):
+    HANDLER = "handler"
+    LANE = "lane"
+    SOURCE = "source"  # of handlers
+    NODE = "node"  # pausing a node drains it
+    TOTAL = "total"  # concurrent tasks of a handler on all nodes
+    RATE = "rate"  # starts of a handler per minute on all nodes
+    TENANT = "tenant"  # concurrent tasks of a handler for each tenant
+    WORKERS = "workers"
+    IO_THREADS = "io-threads"
+    LOOP_TASKS = "loop-tasks"
+    MAX_BACKLOG_S = "max-backlog-s"
+
+
+UNNAMED = (Kind.WORKERS, Kind.IO_THREADS, Kind.LOOP_TASKS, Kind.MAX_BACKLOG_S)
+CLUSTER_WIDE = (Kind.TOTAL, Kind.RATE, Kind.TENANT)
+REMOVING = (Verb.CLEAR, Verb.RESUME, Verb.FORGET_PURGE, Verb.UNRENAME)
+
+_VALUE_MAX = {
+    **dict.fromkeys((Kind.HANDLER, Kind.LANE, Kind.TOTAL, Kind.TENANT), 10_000),
+    Kind.RATE: 60_000_000,
+    Kind.WORKERS: 256,
+    Kind.IO_THREADS: 1024,
+    Kind.LOOP_TASKS: 1024,
+    Kind.MAX_BACKLOG_S: 366 * 86_400,
+}
+_UNITS = {Kind.RATE: " starts per minute", Kind.TOTAL: " concurrent tasks", Kind.TENANT: " concurrent tasks"}
+_KINDS: dict[Verb, tuple[Kind, ...]] = {
+    **dict.fromkeys((Verb.SET, Verb.CLEAR), tuple(_VALUE_MAX)),
+    **dict.fromkeys((Verb.PAUSE, Verb.RESUME), (Kind.HANDLER, Kind.LANE, Kind.SOURCE, Kind.NODE)),
+    **dict.fromkeys((Verb.PURGE, Verb.FORGET_PURGE), (Kind.HANDLER, Kind.LANE)),
+    **dict.fromkeys((Verb.RENAME, Verb.UNRENAME), (Kind.HANDLER,)),
+}
+_PUBLIC_VERBS = (Verb.SET, Verb.CLEAR, Verb.PAUSE, Verb.RESUME, Verb.PURGE)
+_PURGE = "purge:"  # users forget a purge with `clear purge:handler:NAME`
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """What a change applies to. `str` returns the form that users write, such as `rate:charge` or `workers`."""
+
+    kind: Kind
+    name: str = ""
+
+    def __str__(self) -> str:
+        return str(self.kind) if self.kind in UNNAMED else f"{self.kind}:{self.name}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """One change by an operator. `value` belongs to SET, and `new_name` to RENAME and UNRENAME.
+
+    The table fills in `number`, and `at_ms` from the wall clock of the node that proposed the change.
+    """
+
+    verb: Verb
+    subject: Subject
+    who: str
+    value: int | None = None
+    new_name: str = ""
+    number: int = 0
+    at_ms: int = 0
+
+    def words(self) -> tuple[str, str]:
+        """Return the verb and the subject as views and logs show them."""
+        if self.verb is Verb.FORGET_PURGE:
+            return str(Verb.CLEAR), f"{_PURGE}{self.subject}"
+        if self.verb in (Verb.RENAME, Verb.UNRENAME):
+            return str(self.verb), f"{self.subject} => {self.new_name}"
+        return str(self.verb), str(self.subject)
+
+
+def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change:
+    """Return the change that a user asks for in the words of the API. Raises `CommandRefused`."""
+    if verb not in _PUBLIC_VERBS:
+        raise CommandRefused(f"unknown limit action {verb[:20]!r}: use one of {', '.join(_PUBLIC_VERBS)}")
+    action = Verb(verb)
+    if action is Verb.CLEAR and subject.startswith(_PURGE):
+        action, subject = Verb.FORGET_PURGE, subject.removeprefix(_PURGE)
+    kind, colon, name = subject.partition(":")
+    if kind not in _KINDS[action] or (kind in UNNAMED and colon):
+        raise _unknown_subject(action, subject)
+    return Change(verb=action, subject=Subject(Kind(kind), name), value=value, who=who)
+
+
+def command(change: Change) -> list[Any]:
+    """Return the argument for `KeyService.command`. Propose it only after the cluster has switched to version 3."""
+    subject, who = change.subject, change.who[:WHO_CHARACTERS_MAX]
+    return [OPCODE, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]
+
+
+def read_command(fields: list[Any]) -> Change:
+    """Reverse `command`. Raises `CommandRefused`."""
+    match fields:
+        case [_, str(verb), str(kind), str(name), None | int() as value, str(new_name), str(who)] if (
+            verb in tuple(Verb) and kind in tuple(Kind) and len(who) <= WHO_CHARACTERS_MAX
+        ):
+            if (verb in (Verb.RENAME, Verb.UNRENAME) or not new_name) and not (kind in UNNAMED and name):
+                subject = Subject(Kind(kind), name)
+                return Change(verb=Verb(verb), subject=subject, value=value, new_name=new_name, who=who)
+    raise CommandRefused("malformed change of a limit")
+
+
+def check(change: Change, *, is_in_force: bool) -> None:
+    """Raise `CommandRefused` if the change is invalid. Whatever `is_in_force` can be removed, even with an invalid name."""
+    verb, kind, name = change.verb, change.subject.kind, change.subject.name
+    if (verb is Verb.SET) != (change.value is not None):
+        raise CommandRefused(
+            "a limit is set to a whole number" if verb is Verb.SET else f"{change.words()[0]} takes no number"
+        )
+    if kind not in _KINDS[verb]:
+        raise _unknown_subject(verb, str(change.subject))
+    if change.value is not None and not 1 <= change.value <= _VALUE_MAX[kind]:
+        raise CommandRefused(f"{change.subject} is {change.value}: use 1 to {_VALUE_MAX[kind]}{_UNITS.get(kind, '')}")
+    if kind in UNNAMED or is_in_force:
+        return
+    if kind is Kind.LANE and name not in LANES:
+        raise CommandRefused(f"no lane {name[:50]!r}: lanes are {', '.join(LANES)}")
+    if not all(
+        0 < len(one) <= NAME_CHARACTERS_MAX for one in ((name, change.new_name) if verb is Verb.RENAME else (name,))
+    ):
+        owner = Kind.HANDLER if kind in CLUSTER_WIDE else kind
+        raise CommandRefused(f"a {owner}'s name has 1 to {NAME_CHARACTERS_MAX} characters")
+
+
+def _unknown_subject(verb: Verb, subject: str) -> CommandRefused:
+    *forms, last = (str(Subject(kind, "NAME")) for kind in _KINDS[verb])
+    expected = f"{', '.join(forms)} or {last}" if forms else last
+    return CommandRefused(f"nothing is named {subject[:50]!r}: use {expected}")
