@@ -5,6 +5,7 @@
 
 from typing import TYPE_CHECKING, Any
 
+from quorate.executor.capacity.admission import Capacity
 from quorate.executor.context import Context
 from quorate.executor.engine.source_versions import SourceState, SourceStatistics
 from quorate.executor.errors import (
@@ -63,6 +64,7 @@ __all__ = [
     "PAYLOAD_BYTES_MAX",
     "Again",
     "Answer",
+    "Capacity",
     "CheckResult",
     "CheckTerms",
     "CheckWhen",

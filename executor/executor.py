@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from quorate.executor import gauges
+from quorate.executor.capacity.admission import Capacity
 from quorate.executor.engine.callbacks import Callbacks
 from quorate.executor.engine.intake import CheckRequests, Intake
 from quorate.executor.engine.source_versions import SourceStatistics
@@ -83,6 +84,9 @@ class Executor:
             millisecond.
         on_labels: Called with labels that the executor has learned or changed.
         on_progress: Called with the reports that handlers make through `Context.progress`.
+        on_capacity: Called when `capacity` may have grown for another reason than a reported outcome. Setting it
+            declares that you offer tasks by `capacity`. Tasks that cannot start soon after all, for example because
+            their handler was paused or turned out to be slow, then end as `Status.RETURNED` after about 0.25 seconds.
         limits: Initial concurrency limits, rate limits and pauses. See `tune`.
         guarantee: Guarantee to assume for handlers that declare none.
         task_log: `"text"` or `"json"`, as a `LogForm`. If set, the lines that handlers print or log are also written to
@@ -106,6 +110,7 @@ class Executor:
         on_run_times: Callable[[list[tuple[int, float]]], None] | None = None,
         on_labels: Callable[[list[Label]], None] | None = None,
         on_progress: Callable[[list[Progress]], None] | None = None,
+        on_capacity: Callable[[], None] | None = None,
         limits: Limits | None = None,
         guarantee: Guarantee = Guarantee.AT_LEAST_ONCE,
         task_log: LogForm | None = None,
@@ -129,6 +134,7 @@ class Executor:
                 run_times=None if on_run_times is None else self._report_run_times,
                 labels=on_labels,
                 progress=on_progress,
+                capacity=on_capacity,
             ),
             workers=max(WORKERS_MIN, cores) if workers is None else workers,
             cores=cores,
@@ -271,6 +277,26 @@ class Executor:
     def rooms(self) -> dict[Lane, int]:
         """Return the result of `room` for every lane."""
         return self._intake.rooms()
+
+    def capacity(self) -> Capacity:
+        """Return how many more tasks of each handler could start now, or within about 25 ms of work.
+
+        Use this instead of `room` to keep the backlog outside the executor, where other executors can take from it. Ask
+        again after each outcome and each call of `on_capacity`, and report the backlog with `expect`. The call does not
+        wait for the executor's thread.
+
+        Returns:
+            A new object that accounts for every task offered so far. It has no room if the executor is not running.
+        """
+        return self._intake.capacity(self._owner.scheduler.view.profile)
+
+    def expect(self, waiting: Mapping[tuple[str, str], int]) -> None:
+        """Report how many tasks wait outside the executor, so that its pools can grow to meet the demand.
+
+        Args:
+            waiting: Number of tasks by `(handler, kind)`. It replaces the numbers of the previous call.
+        """
+        self._owner.scheduler.view.expected = dict(waiting)
 
     def cancel(self, seq: int, *, kill_after_s: float | None = None) -> bool:
         """Cancel a task.

@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import assert_never
 
+from quorate.executor.capacity.snapshot import Snapshot
 from quorate.executor.engine.callbacks import Callbacks, call_back
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.intake import CheckRequests, Intake, Item
@@ -75,7 +76,13 @@ class OwnerThread:
         callable_ = self._table.callable
         self.labels = Labels(callable_)
         self.scheduler = Scheduler(
-            self.labels, handlers=callable_, workers=workers, cores=cores, limits=limits, source=sources[0]
+            self.labels,
+            handlers=callable_,
+            workers=workers,
+            cores=cores,
+            limits=limits,
+            source=sources[0],
+            is_admitted=callbacks.capacity is not None,
         )
         self._outcomes = OutcomeTracker(self.scheduler, splits=callbacks.done is not None)
         self.versions = SourceVersions(sources[0])
@@ -89,6 +96,7 @@ class OwnerThread:
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
         self._inbox: deque[Item] = deque()  # of this turn
         self._accepted = 0
+        self._snapshot = Snapshot()
         self._tick_s = 0.0
         self._gauges_s = 0.0
         self._gauges = Gauges()
@@ -143,6 +151,8 @@ class OwnerThread:
         wait_s = self._tick_s - time.monotonic()
         if self.supervisor.has_ending:
             wait_s = min(wait_s, ENDING_TICK_S)
+        if self.scheduler.backlog.limits.rates:
+            wait_s = min(wait_s, self.scheduler.view.token_wait_s())
         return max(0.0, wait_s)
 
     def _is_over(self) -> bool:
@@ -197,6 +207,9 @@ class OwnerThread:
             if is_late and not scheduler.numbers(runner.number):  # its stop hooks do not come to an end
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
+        if self._callbacks.capacity is not None:
+            for task in scheduler.view.take_surplus(now, self._table.checks):
+                self._outcomes.end(task, Status.RETURNED)
         for number_of_runner, number in self._outcomes.overdue(now):
             why = "the task did not stop after its cancellation"
             reason = KillReason(number=number, status=Status.CANCELLED, why=why)
@@ -319,9 +332,10 @@ class OwnerThread:
 
     def _report(self, *, is_last: bool = False) -> None:
         rooms = {} if is_last else self.scheduler.rooms()
+        earlier, self._snapshot = self._snapshot, Snapshot() if is_last else self.scheduler.snapshot()
         accepted, self._accepted = self._accepted, 0
         outcomes, done = self._outcomes.take()
-        self._intake.account(rooms, accepted=accepted, ended=len(outcomes) + len(done))
+        self._intake.account(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
         progress, self.dispatch.progress = self.dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
         callbacks = self._callbacks
@@ -335,6 +349,11 @@ class OwnerThread:
             call_back(callbacks.labels, labels)
         if progress:
             call_back(callbacks.progress, progress)
+        if callbacks.capacity is not None and not is_last and self._snapshot.may_have_more_room_than(earlier):
+            try:
+                callbacks.capacity()
+            except Exception:
+                log.exception("the on_capacity callback raised an exception")
 
     def _close(self) -> None:
         """Ends every runner and accounts for every task, also after a fault of the core; after this no offer is taken."""

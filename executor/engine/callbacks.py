@@ -22,6 +22,7 @@ class Callbacks:
     run_times: Callable[[list[tuple[int, float]]], None] | None
     labels: Callable[[list[Label]], None] | None
     progress: Callable[[list[Progress]], None] | None
+    capacity: Callable[[], None] | None = None
 
 
 def call_back(callback: Callable[[list[Any]], None] | None, values: list[Any]) -> None:

@@ -10,17 +10,25 @@ import contextlib
 import os
 import threading
 import weakref
+from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
+from operator import itemgetter
 from typing import TypeVar
 
+from quorate.executor.capacity.admission import Capacity
+from quorate.executor.capacity.snapshot import Profile, Snapshot, Work
 from quorate.executor.errors import ExecutorError, ExecutorFull, ExecutorStopped
+from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.task import Lane, Task
 
 HELD_TASKS_MAX = 20_000
 COMMANDS_MAX = 10_000
 ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
 LOOKS = 20  # a machine that stood still for longer has used up one of them only
+
+_WORK = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
+_CLOSED = Snapshot()
 
 T = TypeVar("T")
 Item = Sequence[Task] | Callable[[], None]
@@ -42,6 +50,8 @@ class Intake:
         self._commands = 0  # of the inbox
         self._rooms: Mapping[Lane, int] = {}
         self._unaccounted = 0  # offered after the rooms were counted
+        self._snapshot = _CLOSED
+        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # size and works of each unaccounted offer
         self.is_open = False
         self._is_awake = False
         self._owner: threading.Thread | None = None
@@ -78,6 +88,10 @@ class Intake:
     def _put(self, tasks: Sequence[Task]) -> None:
         self.held += len(tasks)
         self._unaccounted += len(tasks)
+        works = [(_WORK(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_WORK, tasks)).items())
+        if isinstance(tasks, CheckRequests):
+            works = [((check_name(handler), kind), count) for (handler, kind), count in works]
+        self._offers.append((len(tasks), works))
         # A copy, as the caller may use the list again.
         self._inbox.append(tasks if isinstance(tasks, tuple) else tuple(tasks))
         self._wake()
@@ -89,6 +103,12 @@ class Intake:
 
     def rooms(self) -> dict[Lane, int]:
         return {lane: self.room(lane) for lane in Lane}
+
+    def capacity(self, find: Callable[[str, str], Profile]) -> Capacity:
+        """Combine the latest snapshot with the tasks that were offered after it was taken."""
+        with self._changed:
+            offered = [each for _, works in self._offers for each in works]
+            return Capacity(self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.held)
 
     def post(self, command: Callable[[], None]) -> None:
         """Runs it soon on the owner thread, or here if that was never started. Raises ExecutorStopped when it has ended."""
@@ -145,11 +165,13 @@ class Intake:
             inbox, self._inbox, self._commands = self._inbox, [], 0
             return inbox
 
-    def account(self, rooms: Mapping[Lane, int], *, accepted: int, ended: int) -> None:
-        """`accepted` tasks are part of these rooms now; `ended` ones are held no longer."""
+    def account(self, rooms: Mapping[Lane, int], *, accepted: int, ended: int, snapshot: Snapshot = _CLOSED) -> None:
+        """Publish rooms and a snapshot that include `accepted` more tasks. `ended` tasks are no longer held."""
         with self._changed:
-            self._rooms = rooms
+            self._rooms, self._snapshot = rooms, snapshot
             self._unaccounted -= accepted
+            while self._offers and self._offers[0][0] <= accepted:
+                accepted -= self._offers.popleft()[0]
             self.held -= ended
             if ended:
                 self._changed.notify_all()

@@ -39,6 +39,11 @@ class HandlerUse:
             return self.limit - self.running
         return min(self.limit - self.running, queue.limit - queue.running)
 
+    @property
+    def is_refilling(self) -> bool:
+        """Whether it has a rate bucket that is not full yet."""
+        return self.rate is not None and self.rate > 0 and self.starts < max(1.0, self.rate * BURST_S)
+
     def fill(self, now: float) -> None:
         """Of one with a rate. Often."""
         if self.rate is not None:

@@ -14,6 +14,7 @@ sources, as it is what keeps the cores busy; only one long task each source may 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from quorate.executor.capacity.pressure import Pressure
 from quorate.executor.capacity.reserve import Arrivals
@@ -27,6 +28,19 @@ LENT_MAX = 64  # each is a process more
 UNKNOWN_SHARE = 10  # of what little is known of, one place in ten at most within the reserve
 MEMORY_FOR_MORE = 0.6  # of the node's limit: above, no processes are added for tasks that only wait
 AHEAD_PLACES = 2  # a place may have one brief batch running and one behind it
+
+
+@dataclass(slots=True)
+class OutsideBacklog:
+    """Tasks of one lane that wait outside the executor.
+
+    Attributes:
+        runnable: How many of them their limits would allow to start now.
+        work_s: Their total expected run time.
+    """
+
+    runnable: int = 0
+    work_s: float = 0.0
 
 
 class Pool:
@@ -70,6 +84,7 @@ class Pool:
         self.running_unknown = 0
         self.lent = 0
         self.arrivals = Arrivals()
+        self.outside: dict[Lane, OutsideBacklog] = {}
         self.early_deaths = 0
         self.start_at_s = 0.0
         self.exchange_at_s = 0.0

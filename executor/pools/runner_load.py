@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from quorate.executor.capacity.snapshot import SLOT
 from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.task import Form, Lane, Task
 
@@ -38,6 +39,9 @@ class Batch:
     is_brief: bool
     is_recalled: bool = False
     is_lent: bool = False  # its task waits for others
+    task_load: int = SLOT  # of each of its tasks while they count as short
+    load: int = 0  # its share of `Backlog.loads`
+    pool_load: int = 0  # the same for its pool
     began_s: float = field(init=False)
     left: int = field(init=False)
     form: Form = field(init=False)

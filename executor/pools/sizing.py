@@ -34,6 +34,7 @@ SHRINK_EVERY_S = 5.0
 CORE_SHARE_MAX = 0.9
 CORE_SHARE_LOW = 0.3
 CORE_S = 30.0
+FULL_SHARE = 0.75  # a pool that is fed from outside always has some slots between two tasks
 WINDOW_KEEP = 0.95  # of sums, each half second: a half-life of 7 s
 
 
@@ -150,13 +151,17 @@ class Sizing:
         return []
 
     def _pressed(self) -> Lane | None:
-        """The lane whose tasks wait because all its places are taken."""
+        """Return the lane whose tasks wait for slots, inside or outside the executor."""
         pool = self._pool
         short, long = pool.lanes[Lane.IO_SHORT], pool.lanes[Lane.IO_LONG]
         if pool.free <= 0 and short.runnable:
             return Lane.IO_SHORT
         if (pool.free <= 0 or not pool.may_start_long()) and long.runnable:
             return Lane.IO_LONG
+        for lane in (Lane.IO_SHORT, Lane.IO_LONG):
+            free = min(pool.free, pool.long_slots - pool.running_long) if lane.is_long else pool.free
+            if lane in pool.outside and free < pool.outside[lane].runnable and free <= (1 - FULL_SHARE) * pool.slots:
+                return lane
         return None
 
     def _grow(self, lane: Lane, now: float) -> list[tuple[str, str]]:
@@ -170,7 +175,8 @@ class Sizing:
             ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
-        wait_s = max(queue.median_wait_s, now - queue.taken_s)
+        outside_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0
+        wait_s = max(queue.median_wait_s, now - queue.taken_s, outside_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._core_share < CORE_SHARE_MAX:
             why = (
                 f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._places_are} are busy, and CPU use is "

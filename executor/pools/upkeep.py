@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 
+from quorate.executor.capacity.demand import BUFFER_S
 from quorate.executor.capacity.limiter import Limiter
 from quorate.executor.capacity.pressure import Pressure
 from quorate.executor.capacity.reserve import reserve
@@ -209,6 +210,9 @@ class Upkeep:
         for pool in self.pools.values():
             if pool.arrivals.turn(now):
                 self._reserve(pool, now)
+                # Only admitted tasks arrive. A bounded part of the backlog outside stands for the remaining demand.
+                for lane, outside in pool.outside.items():
+                    pool.arrivals.add(min(outside.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)
             if sizing is not None and pool.is_wanted:
                 for decision, why in sizing.tick(now):

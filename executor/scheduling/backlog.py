@@ -6,10 +6,12 @@ costs nothing until something of that handler ends.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from itertools import count
 from operator import itemgetter
 
 from quorate.executor.capacity.demand import MEAN_UNKNOWN_S, LaneMean
+from quorate.executor.capacity.snapshot import SLOT
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.lanes.fair_heap import QueueKey
@@ -35,6 +37,7 @@ class Backlog:
         self.uses: dict[str, HandlerUse] = {}
         self.lane_running = dict.fromkeys(Lane, 0)
         self.means = {lane: LaneMean() for lane in Lane}
+        self.loads: dict[Hashable, int] = {}  # see `Snapshot.loads`
         self.limits = limits
         self.needs_runners = False
         self.unproven: Collection[str] = ()
@@ -42,6 +45,7 @@ class Backlog:
         self._handlers = handlers
         self._queues: dict[tuple[str, str, bool], HandlerQueue] = {}
         self._pool_of: dict[HandlerQueue, Pool] = {}
+        self._waiting: dict[HandlerQueue, None] = {}  # includes every queue that has tasks
 
     # In and out.
 
@@ -65,6 +69,7 @@ class Backlog:
 
     def _add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
         self._lane(queue).add(queue, tasks, level, now)
+        self._waiting[queue] = None
         self._count_arrivals(queue, len(tasks))
 
     def _count_arrivals(self, queue: HandlerQueue, tasks: int) -> None:
@@ -79,6 +84,18 @@ class Backlog:
         first = tasks[0]
         queue = self._queue(first.handler, first.kind, alone=alone, now=now)
         self._lane(queue).put_back(queue, tasks, first.level, queued_s, now)
+        self._waiting[queue] = None
+
+    def waiting(self) -> Collection[HandlerQueue]:
+        """Return the queues that have tasks."""
+        if self._waiting:
+            self._waiting = {queue: None for queue in self._waiting if queue.queued}
+        return self._waiting
+
+    def trim(self, queue: HandlerQueue, keep: int, now: float) -> list[Task]:
+        """Withdraw all but the first `keep` tasks. Submitted functions stay, because no other executor can run them."""
+        position = count()
+        return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
     def withdraw(self, unwanted: Callable[[Task], bool], now: float) -> list[Task]:
         """Takes out these of all that waits."""
@@ -138,6 +155,22 @@ class Backlog:
         if use.holds:
             self.release(use, now)
 
+    def weigh(self, pool: Pool, batch: Batch) -> None:
+        """Update `loads` after a batch was sent, turned long, lent its slot or had tasks end."""
+        is_short = not (batch.is_long or batch.is_unknown or batch.is_lent)
+        load = batch.left * batch.task_load if is_short else min(batch.left, 1) * SLOT
+        pool_load = load if is_short else 0
+        change, queue, loads = load - batch.load, batch.queue, self.loads
+        for key, by in (
+            (queue.handler, change),
+            ((queue.handler, queue.kind), change),
+            ((batch.lane,), change),
+            (pool, pool_load - batch.pool_load),
+        ):
+            if total := loads.pop(key, 0) + by:
+                loads[key] = total
+        batch.load, batch.pool_load = load, pool_load
+
     def release(self, use: HandlerUse, now: float) -> None:
         """Sets what was blocked free, if its handler may start something."""
         use.holds = False
@@ -194,6 +227,11 @@ class Backlog:
     def find(self, handler: str, kind: str) -> HandlerQueue | None:
         return self._queues.get((handler, self._labels.queue_kind(handler, kind), False))
 
+    def locate(self, handler: str, kind: str) -> tuple[HandlerQueue | None, Pool | None]:
+        """Return the queue with exactly this kind and its pool, if they exist. Any thread may call this."""
+        queue = self._queues.get((handler, kind, False))
+        return queue, None if queue is None else self._pool_of.get(queue)
+
     def pool_of(self, queue: HandlerQueue) -> Pool:
         """Whose runners take it."""
         return self._pool_of[queue]
@@ -231,7 +269,7 @@ class Backlog:
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S:
                 use = self.uses[queue.handler]
-                if use.running == 0:
+                if use.running == 0 and not use.is_refilling:  # a new bucket would be full
                     del self._queues[key], self._pool_of[queue]
                     use.queues.remove(queue)
                     if not use.queues:
@@ -267,15 +305,18 @@ class Backlog:
         return self.pools[source, self._labels.form(handler, kind, alone=alone)], lane
 
     def _is_unknown(self, queue: HandlerQueue) -> bool:
-        """Short as far as one knows, which is not far. What is declared counts as known; among long work it makes no difference."""
-        if queue.lane.is_long:
+        return self.is_unknown(queue.handler, queue.kind, queue.lane)
+
+    def is_unknown(self, handler: str, kind: str, lane: Lane) -> bool:
+        """Return whether tasks are in a short lane only for lack of measurements. A declared lane counts as known."""
+        if lane.is_long:
             return False
-        declared = self._handlers.get(queue.handler)
-        if queue.handler in self.unproven:
+        declared = self._handlers.get(handler)
+        if handler in self.unproven:
             return True
         if declared is not None and declared.lane is not None:
             return False
-        return self._labels.is_unknown(queue.handler, queue.kind)
+        return self._labels.is_unknown(handler, kind)
 
     def _lane(self, queue: HandlerQueue) -> LaneQueue:
         return self._pool_of[queue].lanes[queue.lane]

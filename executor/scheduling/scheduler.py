@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from quorate.executor.capacity.snapshot import Snapshot
 from quorate.executor.decision_log import DecisionLog
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Source
@@ -18,6 +19,7 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerLoad, RunnerState
 from quorate.executor.pools.upkeep import Upkeep
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.capacity_view import CapacityView
 from quorate.executor.scheduling.overrun_watch import OverrunWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
@@ -42,7 +44,7 @@ DEATH_COST_S = 0.2  # charged to the handler that ended its process: what a new 
 
 class Scheduler:
     """`handlers` is the executor's own mapping, which grows. `workers`: how many long tasks may run in processes at once. `source`: the
-    first one, with everything made ready for its tasks; others are added."""
+    first one, with everything made ready for its tasks; others are added. `is_admitted`: see `Sender`."""
 
     def __init__(
         self,
@@ -53,6 +55,7 @@ class Scheduler:
         cores: int,
         limits: Limits | None = None,
         source: Source = PLAIN,
+        is_admitted: bool = False,
     ) -> None:
         self.labels = labels
         self._log = DecisionLog()
@@ -63,6 +66,8 @@ class Scheduler:
         self.backlog = Backlog(labels, handlers, self.pools, limits or Limits())
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._out)
+        self._sender.is_admitted = is_admitted
+        self.view = CapacityView(labels, handlers, self.backlog)
         self._watch = OverrunWatch(labels, handlers, self._log, self._out)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
         self._runner_number = 0
@@ -85,6 +90,7 @@ class Scheduler:
         if unproven is not None:
             self.backlog.unproven = unproven
         self._upkeep.see_handlers()
+        self.view.revision += 1
         self.backlog.settle(now)
 
     def drop(self, source: Source, now: float) -> None:
@@ -224,8 +230,11 @@ class Scheduler:
         """What its slots show: (number, started at) of each task that runs."""
         if runner in self._runners:
             pool, load = self._runners[runner]
-            spares = pool.spares
+            spares, running_long = pool.spares, pool.running_long
             self._relabelled(self._watch.looked(pool, load, running, now), now)
+            if pool.running_long != running_long:
+                for batch in load.batches:
+                    self.backlog.weigh(pool, batch)
             if pool.spares != spares:
                 self._is_staffed = False
 
@@ -249,6 +258,7 @@ class Scheduler:
             pool, load = self._runners[runner]
             batch = load.find(number)
             if batch is not None and pool.lend(batch, waits=waits):
+                self.backlog.weigh(pool, batch)
                 self._is_staffed = False
 
     # Labels, limits, gauges, time.
@@ -256,6 +266,7 @@ class Scheduler:
     def tell(self, labels: Sequence[Label], now: float) -> None:
         """What other nodes have learnt."""
         self._relabelled(self.labels.tell(labels), now)
+        self.view.revision += 1
         for queue in self.backlog.queues():
             self.backlog.learnt(queue, now)
 
@@ -269,6 +280,7 @@ class Scheduler:
         """The operator's bounds and pauses, in place of the former."""
         self._upkeep.tune(limits)
         self.backlog.tune(limits, now)
+        self.view.revision += 1
         self._is_staffed = False
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
@@ -292,6 +304,7 @@ class Scheduler:
             self._sized_s = now
             self.backlog.forget_idle(now)
             self._upkeep.forget(self.backlog.queues())
+            self.view.tell_pools()
             self._upkeep.tick(now)
             self._is_staffed = False
 
@@ -321,6 +334,7 @@ class Scheduler:
         for label in changes:
             self._changed[label.handler, label.kind] = label
             self.backlog.relabel(label.handler, label.kind, now)
+            self.view.revision += 1
             self._is_staffed = False
 
     # Views.
@@ -330,6 +344,10 @@ class Scheduler:
         if self._upkeep.pressure.is_short_of_memory:
             return dict.fromkeys(Lane, 0)
         return rooms(self.pools, self.backlog)
+
+    def snapshot(self) -> Snapshot:
+        """Return the state from which other threads compute a `Capacity`."""
+        return self.view.snapshot(is_accepting=not (self._is_stopping or self._upkeep.pressure.is_short_of_memory))
 
     def lanes(self) -> dict[Lane, LaneStatistics]:
         return lane_statistics(self.pools, self.backlog, self.labels, self.rooms())

@@ -7,6 +7,7 @@ batch ahead, so that a runner need not wait for its next batch; nothing is ever 
 
 from __future__ import annotations
 
+from quorate.executor.capacity.snapshot import short_load
 from quorate.executor.labels.labels import Labels
 from quorate.executor.lanes.fair_heap import QueueKey
 from quorate.executor.lanes.handler_queue import HandlerQueue
@@ -23,11 +24,17 @@ ESTIMATE_UNKNOWN_S = 0.01  # charged for a task that was never measured; put rig
 
 
 class Sender:
-    """Numbers batches and keeps the counts of pools and handlers true."""
+    """Numbers batches and maintains the counts of pools and handlers.
+
+    Attributes:
+        is_admitted: The caller offers tasks by `Capacity`, so each queued long task has been promised a slot. Short
+            tasks then do not overtake it.
+    """
 
     def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
         self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
         self._number = 0
+        self.is_admitted = False
 
     def fill(self, pool: Pool, now: float) -> None:
         """Sends all that may be sent."""
@@ -45,7 +52,7 @@ class Sender:
                 self._send(pool, runner, key[4], pool.free, now)
             else:
                 runner = pool.place_ahead()
-                if runner is None:
+                if runner is None or (self.is_admitted and self._needs_free_slot(pool, now)):
                     return
                 key = self._next_brief(pool, now)
                 if key is None:
@@ -54,9 +61,14 @@ class Sender:
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
         long = self._best_long(pool, now) if pool.may_start_long() else None
-        if long is not None and pool.running_long == 0:
+        if long is not None and (pool.running_long == 0 or self.is_admitted):
             return long
         return self._best_short(pool, now) or long
+
+    def _needs_free_slot(self, pool: Pool, now: float) -> bool:
+        """Return whether the next task cannot be sent ahead. It would starve if brief batches kept every slot busy."""
+        key = self._next(pool, now)
+        return key is not None and (key[4].lane.is_long or key[4].is_unknown)
 
     def _best_long(self, pool: Pool, now: float) -> QueueKey | None:
         best: QueueKey | None = None
@@ -120,10 +132,12 @@ class Sender:
             is_long=is_long,
             is_unknown=is_unknown,
             is_brief=is_brief,
+            task_load=short_load(mean_s),
         )
         self._number += len(tasks)
         pool.occupy(runner, batch)
         self._backlog.began(batch, len(tasks))
+        self._backlog.weigh(pool, batch)
         stored_s = tasks[0].stored_s
         self._tally.sent(queue.handler, len(tasks), now - stored_s if stored_s else None)
         lane.charge(queue.handler, estimate_s)
@@ -139,6 +153,7 @@ class Sender:
             pool.lanes[batch.lane].charge(batch.queue.handler, used_s - batch.estimate_s)
             if runner.slots == 1 and runner.batches:
                 runner.batches[0].began_s = now
+        self._backlog.weigh(pool, batch)
         self._backlog.ended(batch, tasks, now, is_over=is_over)
 
 

@@ -1,0 +1,201 @@
+"""`Capacity`: how many more tasks the executor could start now, for callers that keep the backlog themselves.
+
+The rules mirror those by which `scheduling/sender.py` gives out slots, so that an admitted task does not wait for long.
+Nothing is computed until the first question, and then only for the handlers that are asked about or have queued tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass
+
+from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
+from quorate.executor.capacity.snapshot import SLOT, PoolState, Profile, Snapshot, Work, short_load
+
+SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0
+MEAN_S_MIN = 1e-6
+STARTING_TASKS_MAX = 4  # may wait for the first runner of a pool
+UNUSED_POOL = PoolState(slots=2, long_slots=1, is_starting=True)  # its first task starts a runner
+_SHARED_LONG = "long tasks in processes"
+
+
+@dataclass(slots=True)
+class _PoolUse:
+    """What occupies a pool, including tasks that have not started."""
+
+    state: PoolState
+    long: int
+    unknown: int
+    short_load: int
+    queued: int = 0
+
+
+class Capacity:
+    """How many more tasks an executor could start now, or within about 25 ms of work.
+
+    `Executor.capacity` returns a new object that accounts for every task offered so far. It does not follow later
+    changes, so use it for one round of decisions, on one thread. Do not construct it yourself.
+    """
+
+    __slots__ = ("_find", "_loads", "_pools", "_profiles", "_shared_long", "_snapshot", "_starts", "_total", "_unseen")
+
+    def __init__(
+        self,
+        snapshot: Snapshot,
+        find: Callable[[str, str], Profile],
+        offered: Iterable[tuple[Work, int]] = (),
+        total: int = 1 << 30,
+    ) -> None:
+        self._snapshot, self._find, self._total = snapshot, find, total
+        self._unseen = [*snapshot.queued, *offered]
+        self._profiles: dict[Work, Profile] = {}
+        self._pools: dict[Hashable, _PoolUse] = {}
+        self._loads: dict[Hashable, int] = {}  # in addition to those of the snapshot
+        self._starts: dict[str, int] = {}  # taken from the rate buckets
+        self._shared_long = 0  # long tasks for processes that have not started
+
+    def room(self, handler: str, kind: str = "") -> int:
+        """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+
+        Returns:
+            The number of tasks. It is 0 if their slots are busy with long tasks, a concurrency or rate limit is reached,
+            the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
+        """
+        profile = self._profile(handler, kind)
+        if profile.is_blocked or not self._snapshot.is_accepting or profile.work in self._snapshot.isolated:
+            return 0
+        if self._unseen:
+            self._count_unseen()
+        load, pool = _load(profile), self._pool(profile)
+        if profile.lane.is_long:
+            room = self._long_room(pool)
+        elif profile.is_unknown:
+            room = self._unknown_room(pool, profile.work)
+        else:
+            free = (pool.state.slots - pool.long - pool.unknown) * SLOT - pool.short_load
+            room = -(-free // load)
+        queued_max = STARTING_TASKS_MAX if pool.state.is_starting else QUEUE_TASKS_MAX
+        return self._within_limits(profile, load, min(room, queued_max - pool.queued, self._total))
+
+    def reserve(self, handler: str, kind: str, count: int) -> None:
+        """Subtract tasks that are about to be offered, from their own room and from all that shares slots or limits.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+            count: Number of tasks.
+        """
+        if count > 0:
+            self._total -= count
+            self._unseen.append(((handler, kind), count))
+
+    def mean_s(self, handler: str, kind: str = "") -> float:
+        """Return the expected run time of a task in seconds. It is a guess if nothing is measured, and never 0.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the task.
+        """
+        profile = self._profile(handler, kind)
+        if profile.mean_s is None:
+            return LONG_GUESS_S if profile.lane.is_long else SHORT_GUESS_S
+        return max(profile.mean_s, MEAN_S_MIN)
+
+    def group(self, handler: str, kind: str = "") -> Hashable:
+        """Return a value that is equal for tasks that compete for the same slots.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        profile = self._profile(handler, kind)
+        is_long = profile.lane.is_long
+        if is_long and self._snapshot.pools.get(profile.pool, UNUSED_POOL).is_shared:
+            return _SHARED_LONG
+        return profile.pool, is_long
+
+    def is_long(self, handler: str, kind: str = "") -> bool:
+        """Return whether tasks count as long. Reserve short tasks first, because they take precedence for free slots.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        return self._profile(handler, kind).lane.is_long
+
+    def _profile(self, handler: str, kind: str) -> Profile:
+        profile = self._profiles.get((handler, kind))
+        if profile is None:
+            profile = self._profiles[handler, kind] = self._find(handler, kind)
+        return profile
+
+    def _pool(self, profile: Profile) -> _PoolUse:
+        pool = self._pools.get(profile.pool)
+        if pool is None:
+            state = self._snapshot.pools.get(profile.pool, UNUSED_POOL)
+            load = self._snapshot.loads.get(profile.pool, 0)
+            pool = self._pools[profile.pool] = _PoolUse(state, state.long, state.unknown, load)
+        return pool
+
+    def _long_room(self, pool: _PoolUse) -> int:
+        state = pool.state
+        taken = pool.long + pool.unknown
+        room = state.long_slots - taken
+        if state.is_shared:
+            running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
+            # Every source may run one long task. It is admitted last, or it could take a slot promised to another.
+            own = int(pool.long == 0 and self._shared_long == 0)
+            room = min(room, max(own, state.long_slots - running - self._shared_long))
+        # However much short work there is, one long task runs.
+        beside_short = max(int(pool.long == 0), state.slots - taken - (pool.short_load + SLOT // 2) // SLOT)
+        return min(room, beside_short, state.slots - taken)
+
+    def _unknown_room(self, pool: _PoolUse, work: Work) -> int:
+        state = pool.state
+        taken = pool.long + pool.unknown
+        room = state.long_slots - taken
+        # A probe is admitted last too, or it could start outside the reserve, in a slot promised to another task.
+        if room <= 0 and taken == state.long + state.unknown and not self._load_of(work):
+            room = int(pool.unknown - max(0, state.long_slots - pool.long) < state.probes)
+        return min(room, state.slots - taken)
+
+    def _load_of(self, key: Hashable) -> int:
+        return self._snapshot.loads.get(key, 0) + self._loads.get(key, 0)
+
+    def _within_limits(self, profile: Profile, load: int, count: int) -> int:
+        """Return how many of `count` tasks the concurrency and rate limits allow."""
+        for key, limit in profile.limits:
+            count = min(count, -((self._load_of(key) - limit * SLOT) // load))
+        if profile.burst is not None:
+            handler = profile.work[0]
+            count = min(count, self._snapshot.starts.get(handler, profile.burst) - self._starts.get(handler, 0))
+        return max(0, count)
+
+    def _count_unseen(self) -> None:
+        """Count queued, offered and reserved tasks. Those that a limit holds back take no room from other handlers."""
+        unseen, self._unseen = self._unseen, []
+        for (handler, kind), count in unseen:
+            profile = self._profile(handler, kind)
+            if profile.is_blocked:
+                continue
+            load, pool = _load(profile), self._pool(profile)
+            runnable = self._within_limits(profile, load, count)
+            for key in (handler, profile.work, (profile.lane,)):
+                self._loads[key] = self._loads.get(key, 0) + runnable * load
+            self._starts[handler] = self._starts.get(handler, 0) + runnable
+            pool.queued += runnable
+            if profile.lane.is_long:
+                pool.long += runnable
+                self._shared_long += runnable * pool.state.is_shared
+            elif profile.is_unknown:
+                pool.unknown += runnable
+            else:
+                pool.short_load += runnable * load
+
+
+def _load(profile: Profile) -> int:
+    return SLOT if profile.is_unknown or profile.lane.is_long else short_load(profile.mean_s)

@@ -1,0 +1,107 @@
+"""The values from which `Capacity` is computed, and the unit in which it counts work.
+
+Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so that a
+full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so sums of them never drift.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping, Sequence
+from typing import NamedTuple
+
+from quorate.executor.task import Lane
+
+SLOT = 1 << 20
+HORIZON_S = 0.025
+OVERHEAD_S = 0.00002  # the cost of a task that its measured run time leaves out
+BUFFERED_S_MAX = 0.1  # no task is admitted to wait behind one that takes longer
+
+Work = tuple[str, str]  # handler, kind
+
+
+def short_load(mean_s: float | None) -> int:
+    """Return the load of one short task. `mean_s` is `None` if its handler has not been measured."""
+    if mean_s is None or mean_s > BUFFERED_S_MAX:
+        return SLOT
+    cost_s = mean_s + OVERHEAD_S
+    return int(SLOT * cost_s / (cost_s + HORIZON_S))
+
+
+class Profile(NamedTuple):
+    """How the tasks of one handler and kind are scheduled.
+
+    Attributes:
+        work: The handler, and the kind under which its tasks are queued.
+        pool: Identifies the pool that runs them.
+        lane: Their lane.
+        mean_s: Their mean run time, or `None` if it has not been measured.
+        is_unknown: Too little is known to rule out that they are long.
+        limits: Each concurrency limit that applies, with its key in `Snapshot.loads`.
+        burst: Number of starts in a full rate bucket, or `None` without a rate limit.
+        is_blocked: None of them may start, for example because of a pause.
+    """
+
+    work: Work
+    pool: Hashable
+    lane: Lane
+    mean_s: float | None = None
+    is_unknown: bool = False
+    limits: Sequence[tuple[Hashable, int]] = ()
+    burst: int | None = None
+    is_blocked: bool = False
+
+
+class PoolState(NamedTuple):
+    """The slots of one pool.
+
+    Attributes:
+        slots: Slots that have a runner, without those of tasks that wait for other tasks.
+        long_slots: Maximum number of long tasks.
+        long: Number of running long tasks.
+        unknown: Number of running tasks of unknown handlers.
+        probes: How many tasks of unknown handlers may run in the reserve.
+        lent: Number of tasks that wait for other tasks.
+        is_shared: Its long tasks count toward one limit with those of other sources.
+        is_starting: It has no ready runner yet, and `slots` is the number that it will have.
+    """
+
+    slots: int
+    long_slots: int
+    long: int = 0
+    unknown: int = 0
+    probes: int = 1
+    lent: int = 0
+    is_shared: bool = False
+    is_starting: bool = False
+
+
+class Snapshot(NamedTuple):
+    """What the executor held at the end of one turn. It is never modified, so any thread may read it.
+
+    Attributes:
+        pools: The pools that are in use.
+        loads: Load of the tasks in runners, by handler, `Work` and `(lane,)`. By pool, the load of short tasks only.
+        queued: Number of queued tasks of each work that has any.
+        isolated: Works with queued tasks that must run alone, in another pool than the one in their profile.
+        starts: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
+        is_accepting: False while memory is short or the executor is stopping.
+        revision: Changes whenever handlers, labels or limits change.
+    """
+
+    pools: Mapping[Hashable, PoolState] = {}
+    loads: Mapping[Hashable, int] = {}
+    queued: Sequence[tuple[Work, int]] = ()
+    isolated: Sequence[Work] = ()
+    starts: Mapping[str, int] = {}
+    is_accepting: bool = False
+    revision: int = 0
+
+    def may_have_more_room_than(self, earlier: Snapshot) -> bool:
+        """Return whether anything has changed, apart from short tasks that arrived or ended."""
+        return (
+            self.revision != earlier.revision
+            or self.is_accepting != earlier.is_accepting
+            or self.pools != earlier.pools
+            or self.starts != earlier.starts
+            or self.isolated != earlier.isolated
+        )
