@@ -13,12 +13,12 @@ from quorate.cluster.engine.members.node_news import NodeNews, decode_news
 from quorate.cluster.engine.tables.drains import drained_nodes
 from quorate.cluster.engine.tables.labels import LabelsTable, routing_labels
 from quorate.cluster.engine.tables.limits import LimitsState
-from quorate.cluster.kafka.lane_consumer import LaneConsumer
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.cluster.node.machine import look_around
 from quorate.cluster.node.members.drain import Drain
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.owner_record import LedgerLoss
+from quorate.cluster.values.queues import IndexSummary
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
@@ -56,7 +56,7 @@ class Counted(Protocol):
 
 
 class NodeViews:
-    """`why_not_ready()`: "" if the node takes tasks. `stored()`: by lane, what is not completed in the partitions that it reads."""
+    """`why_not_ready` returns "" if the node takes tasks. `summary` describes its index, and `lane_for` a handler's lane."""
 
     def __init__(
         self,
@@ -69,15 +69,15 @@ class NodeViews:
         *,
         why_not_ready: Callable[[], str],
         counted: Sequence[Counted],
-        consumers: Sequence[LaneConsumer],
-        stored: Callable[[], Mapping[str, int]],
+        summary: Callable[[], IndexSummary],
+        lane_for: Callable[[str, str], str],
         drain: Drain,
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._settings, self._keys, self._executor = settings, keys, executor
         self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
-        self._consumers, self._stored, self._drain = consumers, stored, drain
+        self._summary, self._lane_for, self._drain = summary, lane_for, drain
         self._loss = loss
 
     def node(self) -> NodeView:
@@ -113,6 +113,8 @@ class NodeViews:
             ),
             counters={
                 **{name: count for part in self._counted for name, count in part.counters.items()},
+                "index_bytes": self._summary().index_bytes,
+                "cached_bytes": self._summary().cached_bytes,
                 "in_doubt": ledger.in_doubt_count,
                 "double_effects": ledger.double_effect_count,
                 "ledger_entries": ledger.log_length,
@@ -176,7 +178,7 @@ class NodeViews:
             ),
             reasons=self._reasons() if with_reasons else (),
             longest=tuple(_view(RunningView, one, lane=one.lane.value) for one in self._executor.longest(RUNNING_MAX)),
-            backlog_ms=self._submits.backlog_ms,
+            backlog_ms=self._submits.cluster_backlog().complete_ms,
         )
 
     def labels(self) -> list[LabelView]:
@@ -191,23 +193,22 @@ class NodeViews:
         return limits_view(self._limits())
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
-        stored = self._stored()
-        return tuple(
-            _view(
-                LaneView,
-                one,
-                lane=lane.value,
-                waiting=max(one.queued, stored.get(lane, 0) - one.running),
-                waits_since_ms=self._waits_since_ms(lane, one.waits_since_s),
-            )
-            for lane, one in executor.lanes.items()
-        )
-
-    def _waits_since_ms(self, lane: str, queued_since_s: float) -> int:
-        """What the executor has was read before what its consumers hold back."""
-        held = [each.waits_since_s for each in self._consumers if each.lane == lane]
-        since_s = min(filter(None, [queued_since_s, *held]), default=0.0)
-        return int((since_s + time.time() - time.monotonic()) * 1000) if since_s else 0
+        """Describe each lane. A task waits in this node's index, or briefly in its executor."""
+        paused = self._limits().paused_handlers()
+        missing = self._submits.cluster_backlog().missing
+        counts = [
+            (self._lane_for(one.handler, one.kind), one)
+            for one in self._summary().counts
+            if one.waiting and one.handler not in paused and one.handler not in missing
+        ]
+        views = []
+        for lane, here in executor.lanes.items():
+            indexed = [one for its_lane, one in counts if its_lane == lane]
+            queued_ms = here.waits_since_s and (here.waits_since_s + time.time() - time.monotonic()) * 1000
+            since_ms = min(filter(None, [int(queued_ms), *(one.since_ms for one in indexed)]), default=0)
+            waiting = here.queued + sum(one.waiting for one in indexed)
+            views.append(_view(LaneView, here, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
+        return tuple(views)
 
     def _reasons(self) -> tuple[ReasonView, ...]:
         """Their times are of this process's monotonic clock; people read wall clocks."""

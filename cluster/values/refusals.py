@@ -1,4 +1,4 @@
-"""Why a task is not taken that no node would take, and what is stored of one that is (pure)."""
+"""Checks of a submitted task that give the same result on every node, and the task's envelope (pure)."""
 
 from __future__ import annotations
 
@@ -24,9 +24,7 @@ from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.topics import PRIORITIES
 
 UNIQUE_CHARACTERS_MAX = 1000  # the ledger takes 1024, with the word before it
-TENANT_BYTES = (
-    8  # of its digest: two of a million tenants are one with a chance of 1 to 40 million, and then wait for each other
-)
+TENANT_BYTES = 8  # of a digest; among a million tenants, two share a queue with a chance of 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
 NEAR = 0.7  # of 1.0, which is the same word
 
@@ -87,12 +85,17 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
     return Submitted(key=key, error=f"key {key} was never issued: get keys from Client.reserve", code="invalid")
 
 
+def tenant_digest(tenant: str) -> str:
+    """Return the form in which a tenant ID is stored, or "" for no tenant."""
+    return tenant and blake2b(tenant.encode(), digest_size=TENANT_BYTES).hexdigest()
+
+
 def encode_new_task(
-    task: NewTask, options: Mapping[str, str | int | bytes], now_ms: int, expires_ms: int, *, is_limited: bool = False
+    task: NewTask, options: Mapping[str, str | int | bytes], now_ms: int, expires_ms: int, *, with_tenant: bool = False
 ) -> bytes:
-    """Its record. `is_limited`: only so many of its handler run at once for each tenant. Raises `RecordError`."""
-    if is_limited and task.tenant:
-        options = {**options, TENANT: blake2b(task.tenant.encode(), digest_size=TENANT_BYTES).hexdigest()}
+    """Return the task's envelope. `with_tenant` is for records that have no header. Raises `RecordError`."""
+    if with_tenant and task.tenant:
+        options = {**options, TENANT: tenant_digest(task.tenant)}
     if expires_ms:
         options = {**options, EXPIRES: expires_ms}
     if task.trace and (trace := sound_trace(task.trace)):

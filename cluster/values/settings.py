@@ -143,7 +143,7 @@ class NodeSettings:
     max_backlog_s: float = field(
         default=86_400.0,
         metadata=about(
-            "Backpressure threshold: reject submits to a lane whose queued work is estimated to take longer than this.",
+            "Backpressure threshold: reject submits of a handler whose own queued work is estimated to take longer than this.",
             between=(1.0, YEAR_S),
         ),
     )

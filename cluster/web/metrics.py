@@ -37,6 +37,15 @@ BY_HANDLER = {
     "retried": "Failed runs that will be retried.",
     "dead": "Tasks that failed permanently.",
 }
+DISPATCH = {
+    "passed_on": ("quorate_lent_tasks", "Tasks that this node lent to other nodes."),
+    "borrowed": ("quorate_borrowed_tasks", "Tasks that this node borrowed from other nodes."),
+    "copied_forward": (
+        "quorate_copied_forward_tasks",
+        "Waiting tasks copied to the end of the log to free disk space.",
+    ),
+    "reread_bytes": ("quorate_reread_bytes", "Bytes read from Kafka again because task bodies were not cached."),
+}
 CLUSTER = "Cluster-wide: every node reports the same value."
 
 
@@ -101,6 +110,14 @@ def _of_node(node: NodeView) -> Iterator[Metric]:
         "quorate_double_effects",
         f"Runs that may have duplicated an effect. {CLUSTER}",
         value=counters["double_effects"],
+    )
+    for counter, (name, text) in DISPATCH.items():
+        yield CounterMetricFamily(name, text, value=counters.get(counter, 0))
+    yield _gauge("quorate_index_bytes", "Estimated size of this node's task index.", counters.get("index_bytes", 0))
+    yield _gauge(
+        "quorate_body_cache_bytes",
+        "Estimated size of this node's cache of task bodies.",
+        counters.get("cached_bytes", 0),
     )
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()

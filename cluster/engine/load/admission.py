@@ -1,73 +1,57 @@
-"""Admission: the work that waits in each lane of the whole cluster, in seconds; too much of it, and new tasks are refused (pure).
+"""Admission control: refuse new tasks of a handler whose own backlog is too large (pure).
 
-    backlog_s = records not completed in the lane's topics x mean run time / slots of all nodes
+    backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 
-Records are counted at Kafka every few seconds; what this node stored since then is added, so that a burst between two looks is seen. A lane
-whose run time is not measured yet, or for which no node has slots, refuses nothing. One second of backlog is gone in one second, so
-a refused caller may come back after the seconds that are too many.
+Tasks that this node admitted since the last count are added, so that a burst is noticed at once. A handler whose run
+time is unmeasured, or whose lane has no slots, is refused only if it fills a node's index. Delayed tasks do not count.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import replace
+
+from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, LaneBacklog
+from quorate.cluster.values.queues import INDEX_BYTES_MAX
+from quorate.cluster.values.task import Submitted
 
 RETRY_AFTER_MIN_S = 1.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LaneLoad:
-    """What one node says of one lane: slots it has for it, mean run time there (0: nothing measured)."""
-
-    slots: int
-    mean_s: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LaneBacklog:
-    """Of the whole cluster. `mean_s` over the nodes that measured one, weighted by their slots."""
-
-    records: int
-    slots: int
-    mean_s: float
-
-    @property
-    def seconds(self) -> float:
-        return self.records * self.mean_s / self.slots if self.slots else 0.0
+RETRY_AFTER_FULL_INDEX_S = 30.0
 
 
 class Admission:
-    """Not thread-safe: the owner holds a lock."""
+    """Decides which submits to accept. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._looked: dict[str, LaneBacklog] = {}
-        self._since: dict[str, int] = {}
+        self.seen = ClusterBacklog()
+        self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the last count
+        self._expected: dict[str, int] = {}
 
-    def looked(self, records: Mapping[str, int], loads: Iterable[Mapping[str, LaneLoad]]) -> None:
-        """`records`: lane -> not completed now, as Kafka says. `loads`: of each living node, by lane."""
-        nodes = list(loads)
-        self._looked = {lane: _over_nodes(count, lane, nodes) for lane, count in records.items()}
-        self._since = {}
+    def update(self, seen: ClusterBacklog) -> None:
+        """Use a new count. It may not include the latest admissions yet, so these stay a lower bound until the next."""
+        self._expected = {name: self.seen.tasks.get(name, 0) + count for name, count in self._by_handler.items()}
+        self.seen, self._by_handler, self._by_lane = seen, Counter(), Counter()
 
-    def admit(self, lane: str, count: int, max_backlog_s: float) -> float | None:
-        """None: store these `count` tasks, they are counted. Else seconds after which the lane may have room."""
-        over_s = self.backlog(lane).seconds - max_backlog_s
-        if over_s > 0:
-            return max(over_s, RETRY_AFTER_MIN_S)
-        self._since[lane] = self._since.get(lane, 0) + count
-        return None
+    def admit(self, handler: str, lane: str, count: int, max_backlog_s: float) -> Submitted | None:
+        """Count `count` new tasks and return None, or return the refusal."""
+        seen = self.seen
+        tasks = max(seen.tasks.get(handler, 0), self._expected.get(handler, 0)) + self._by_handler[handler]
+        slots = seen.lanes[lane].slots if lane in seen.lanes else 0
+        backlog_s = tasks * seen.run_s.get(handler, 0.0) / slots if slots else 0.0
+        if backlog_s > max_backlog_s:
+            why = f"{backlog_s:,.0f} s of work waiting, the limit is {max_backlog_s:,.0f} s"
+            retry_after_s = max(backlog_s - max_backlog_s, RETRY_AFTER_MIN_S)
+        elif handler in seen.filling:
+            why = f"so many tasks waiting that a node's index exceeds its limit of {INDEX_BYTES_MAX >> 20} MiB"
+            retry_after_s = RETRY_AFTER_FULL_INDEX_S
+        else:
+            self._by_handler[handler] += count
+            self._by_lane[lane] += count
+            return None
+        error = f"handler '{handler}' in lane {lane} has {why}: submit again in {retry_after_s:,.0f} s"
+        return Submitted(key=0, error=error, code="resource-exhausted", retry_after_s=retry_after_s)
 
     def backlog(self, lane: str) -> LaneBacklog:
-        seen = self._looked.get(lane)
-        if seen is None:
-            return LaneBacklog(records=self._since.get(lane, 0), slots=0, mean_s=0.0)
-        added = self._since.get(lane, 0)
-        return LaneBacklog(records=seen.records + added, slots=seen.slots, mean_s=seen.mean_s)
-
-
-def _over_nodes(records: int, lane: str, nodes: Iterable[Mapping[str, LaneLoad]]) -> LaneBacklog:
-    loads = [node[lane] for node in nodes if lane in node and node[lane].slots > 0]
-    measured = [load for load in loads if load.mean_s > 0]
-    weight = sum(load.slots for load in measured)
-    mean_s = sum(load.mean_s * load.slots for load in measured) / weight if weight else 0.0
-    return LaneBacklog(records=records, slots=sum(load.slots for load in loads), mean_s=mean_s)
+        """Return a lane's backlog, including the tasks admitted since the last count."""
+        seen = self.seen.lanes.get(lane, LaneBacklog())
+        return replace(seen, records=seen.records + self._by_lane[lane])

@@ -1,7 +1,7 @@
-"""What nodes tell one another every second beside the log: name, lanes, what they have in hand and how far it is (pure).
+"""The status that each node sends to the others every second, outside the Raft log (pure).
 
-JSON, so that a neighbouring version reads what it knows and passes over the rest. Bounded: a node with more in hand tells of the tasks
-that it has had for longest and of the progress that is newest; another one is shown as waiting, as before it was fetched.
+It is JSON, so that neighboring versions can ignore what they do not know. Its size is bounded: a busy node reports only
+its oldest tasks, its newest progress and its largest queues by name.
 """
 
 from __future__ import annotations
@@ -9,22 +9,36 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
-from quorate.cluster.engine.load.admission import LaneLoad
-from quorate.cluster.engine.members.missing_handlers import ParkedSeen
+from quorate.cluster.engine.load.backlog_counts import LaneLoad, add_counts, unfinished
+from quorate.cluster.values.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
+from quorate.cluster.values.topics import DEFAULT_LANE
 
 KEYS_MAX = 500  # 10 kB a second to each peer
 PROGRESS_MAX = 100
 HANDLERS_MAX = 1000
 PARAMETERS_CHARACTERS_MAX = 20_000  # of all handlers; what is not told is taken to fit any call
 NOTE_CHARACTERS_MAX = 100
+COUNTS_BYTES_MAX = 100_000
+_NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeNews:
-    """`in_hand`: keys that run there or wait in its executor. `handlers`: what it can run. `parameters`: what they can be called with, as
-    far as that is known. `modules`: where they are defined. `reads`: lane and priority -> partitions."""
+    """One node's status.
+
+    Attributes:
+        lanes: Its slots and mean run time by lane.
+        in_hand: The keys that are running or queued in its executor.
+        handlers: The handlers that it can run.
+        parameters: Their parameters, where known.
+        modules: The modules that define them.
+        run_s: Their mean run times, where measured.
+        index: The unfinished tasks in the partitions that it owns.
+        delayed: The number of delayed tasks in the cluster. Only the leader reports it.
+    """
 
     name: str = ""
     api: str = ""
@@ -34,12 +48,15 @@ class NodeNews:
     handlers: Sequence[str] = ()
     parameters: Mapping[str, str] = field(default_factory=dict)
     modules: Mapping[str, str] = field(default_factory=dict)
-    reads: Mapping[str, Sequence[int]] = field(default_factory=dict)
-    parked: ParkedSeen = field(default_factory=ParkedSeen)
+    run_s: Mapping[str, float] = field(default_factory=dict)
+    index: IndexSummary = field(default_factory=IndexSummary)
+    delayed: int | None = None
     knows_zones: bool = True  # false before 0.3, whose clients cannot decode a result with time zones
 
 
 def encode_news(news: NodeNews) -> bytes:
+    """Encode the news. It has no "reads" field, so nodes of version 0.2 forward no tasks to this node."""
+    index = news.index
     told = {
         "name": news.name,
         "api": news.api,
@@ -48,8 +65,9 @@ def encode_news(news: NodeNews) -> bytes:
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "parameters": _bounded(news.parameters),
         "modules": _bounded(news.modules),
-        "reads": {topic: list(partitions) for topic, partitions in news.reads.items()},
-        "parked": [dict(list(news.parked.tasks.items())[:HANDLERS_MAX]), news.parked.partitions],
+        "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
+        "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
+        "delayed": news.delayed,
         "in_hand": list(news.in_hand[:KEYS_MAX]),
         "progress": [
             [key, one.done, one.total, one.note[:NOTE_CHARACTERS_MAX]]
@@ -70,8 +88,22 @@ def _bounded(parameters: Mapping[str, str]) -> dict[str, str]:
     return told
 
 
+def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
+    """Return the largest counts that fit, and the sum of the others for each lane, without a handler name."""
+    named: list[QueueCount] = []
+    rest: dict[str, QueueCount] = {}
+    room = COUNTS_BYTES_MAX
+    for one in sorted(counts, key=unfinished, reverse=True):
+        if room > 0:
+            room -= len(json.dumps(one))
+            named.append(one)
+        else:
+            rest[one.lane] = add_counts(one._replace(handler="", kind=""), rest.get(one.lane, _NO_TASKS))
+    return [*named, *rest.values()]
+
+
 def decode_news(status: bytes) -> NodeNews:
-    """Empty news for what is none: a peer that has just started, or of a strange version."""
+    """Decode a status. The result is empty if the peer has just started or its status cannot be read."""
     try:
         told = json.loads(status or b"{}")
         return NodeNews(
@@ -84,12 +116,10 @@ def decode_news(status: bytes) -> NodeNews:
             handlers=tuple(str(name) for name in told.get("handlers", ())),
             parameters={str(name): str(text) for name, text in told.get("parameters", {}).items()},
             modules={str(name): str(text) for name, text in told.get("modules", {}).items()},
-            reads={
-                str(topic): tuple(int(partition) for partition in partitions)
-                for topic, partitions in told.get("reads", {}).items()
-            },
+            run_s={str(name): float(run_s) for name, run_s in told.get("run_s", {}).items()},
+            index=_index(*told["index"]) if "index" in told else _parked(*told.get("parked", ({}, 0))),
+            delayed=None if told.get("delayed") is None else int(told["delayed"]),
             knows_zones=bool(told.get("zones", not told)),
-            parked=_parked(*told.get("parked", ({}, 0))),
             in_hand=tuple(int(key) for key in told.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))
@@ -100,5 +130,20 @@ def decode_news(status: bytes) -> NodeNews:
         return NodeNews()
 
 
-def _parked(tasks: Mapping[str, int], partitions: int) -> ParkedSeen:
-    return ParkedSeen({str(name): int(count) for name, count in tasks.items()}, int(partitions))
+def _index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_later: object) -> IndexSummary:
+    return IndexSummary(
+        counts=tuple(
+            QueueCount(str(handler), str(kind), str(lane), *map(int, numbers[:5]))
+            for handler, kind, lane, *numbers in counts
+        ),
+        partitions=tuple(map(int, partitions)),
+        index_bytes=int(index_bytes),
+        cached_bytes=int(cached_bytes),
+    )
+
+
+def _parked(tasks: Mapping[str, int], _partitions: int) -> IndexSummary:
+    """Convert the report of a version 0.2 node, which covers only the tasks of missing handlers."""
+    return IndexSummary(
+        counts=tuple(_NO_TASKS._replace(handler=str(name), waiting=int(count)) for name, count in tasks.items())
+    )

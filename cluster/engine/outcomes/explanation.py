@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
-from quorate.cluster.engine.load.admission import LaneBacklog
+from quorate.cluster.engine.load.backlog_counts import LaneBacklog
 from quorate.cluster.engine.tables.limit_commands import Change
 from quorate.cluster.values.history_block import RunState
 from quorate.cluster.values.task import TaskState, TaskStatus
@@ -23,12 +23,27 @@ GUARANTEES = "docs/use/guarantees.md"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFacts:
-    """What is known of one task. `handler` "": its record was not found. `lane`: where it waits, "" if that is not known. `paused`: of its
-    handler or lane; `purged`: what cancelled it. `is_handler_known`: some node has it. `place`: in the executor of
-    the node that answers, whose lane is `lane_here`. `backlog`: of its lane in the whole cluster. `has_leader`: a majority of the nodes can
-    agree. `is_whole`: all places were looked at. `since_ms`: when it came in doubt. `runs`: the newest first. `total`: so many of its
-    handler may run in the whole cluster, and `rate` start a minute; 0: any number. `each_tenant`: so many for each tenant, if it waits for
-    others of its own. `longest`: of what runs in its lane here."""
+    """What the responding node knows about one task.
+
+    Attributes:
+        handler: Empty if the task's record was not found.
+        lane: The lane in which it waits, or "" if unknown.
+        paused: The pauses of its handler and lane.
+        purged: The purges of its handler and lane.
+        is_handler_known: Whether some node has its handler.
+        place: Its position in this node's executor, if it was dispatched here.
+        handler_here: Its handler's state in this node's executor, if the task has not been dispatched.
+        dispatched: How many tasks of its handler are dispatched in the cluster.
+        lane_here: The load of its lane on this node.
+        backlog: The backlog of its lane in the cluster.
+        is_whole: Whether the search for its record finished in time.
+        since_ms: Since when it has been in doubt.
+        runs: Its past runs, newest first.
+        total: Its handler's cluster-wide concurrency limit, or 0.
+        rate: Its handler's cluster-wide limit of starts per minute, or 0.
+        each_tenant: Its handler's concurrency limit per tenant, or 0 if there is none or the task has no tenant.
+        longest: The longest-running task in its lane on this node.
+    """
 
     status: TaskStatus
     now_ms: int
@@ -39,6 +54,8 @@ class TaskFacts:
     purged: Sequence[Change] = ()
     is_handler_known: bool = True
     place: TaskPlace | None = None
+    handler_here: TaskPlace | None = None
+    dispatched: int = 0
     lane_here: LaneStatistics | None = None
     backlog: LaneBacklog | None = None
     has_leader: bool = True
@@ -149,15 +166,17 @@ class _Words:
         )
 
     def _queued(self) -> tuple[str, str]:
-        """It could run, and does not."""
+        """Explain a task that is due, has a handler and is not paused."""
         facts = self._facts
         if facts.lane and facts.backlog is not None:
+            if limit := self._handler_limit(facts.handler_here):
+                return "handler-limit", f"the task is queued: {limit}"
             backlog = facts.backlog
             work = f" (about {_span(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
             if backlog.records > 1:
                 return (
                     "lane-full",
-                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}. "
+                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}{self._longest()}. "
                     "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
                 )
             return "next", f"the task is next in lane {facts.lane} and should start shortly"
@@ -168,7 +187,7 @@ class _Words:
             )
         return (
             "not-submitted",
-            "the key was issued, but no task with this key is queued in Kafka: either a node has just fetched the task, "
+            "the key was issued, but no task with this key is queued in Kafka: either it has just been stored or started, "
             "or it was never submitted (a client reserved the key and did not use it, or the submit failed)",
         )
 
@@ -177,9 +196,7 @@ class _Words:
     def _in_hand(self) -> Iterator[tuple[str, str]]:
         status, place = self._facts.status, self._facts.place
         where = f"on {status.node}" if status.node else "on a node"
-        if self._facts.each_tenant:
-            yield self._tenant_limit()
-        elif place is None:
+        if place is None:
             yield "running", f"the task is running or queued {where}"
         elif place.running_s is not None:
             far = status.progress
@@ -199,26 +216,8 @@ class _Words:
         if facts.paused:
             yield from self._hurdles()
             return
-        if facts.total and place.handler_max <= place.handler_running:
-            yield (
-                "handler-limit",
-                f"the task is queued {where}: handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.total} "
-                f"(see `quorate limit list`), with {place.handler_running} running on this node",
-            )
-            return
-        if 0 < place.handler_max <= place.handler_running:
-            yield (
-                "handler-limit",
-                f"the task is queued {where}: handler {facts.handler!r} has reached its concurrency limit on this node, "
-                f"with {place.handler_running} running (see its `max_running` option and `quorate limit list`)",
-            )
-            return
-        if facts.rate:
-            yield (
-                "handler-limit",
-                f"the task is queued {where}: handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate} per minute "
-                "(see `quorate limit list`)",
-            )
+        if limit := self._handler_limit(place):
+            yield "handler-limit", f"the task is queued {where}: {limit}"
             return
         lane = facts.lane_here
         if lane is not None and not (lane.running or lane.queued):
@@ -232,10 +231,29 @@ class _Words:
             if lane is None
             else f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
         )
-        if lane is not None and facts.longest is not None:
-            longest = facts.longest
-            others += f". The longest-running task is {longest.handler} {longest.key} ({_span(longest.running_s)})"
-        yield "lane-full", f"the task is queued {where}{others}"
+        yield "lane-full", f"the task is queued {where}{others}{self._longest() if lane else ''}"
+
+    def _handler_limit(self, here: TaskPlace | None) -> str:
+        """Describe the limit that holds back the handler's tasks, or return "" if none does."""
+        facts = self._facts
+        running, is_full = (here.handler_running, here.handler_max <= here.handler_running) if here else (0, False)
+        if facts.total and (facts.dispatched >= facts.total or (is_full and (running or facts.place))):
+            return (
+                f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.total} "
+                f"(see `quorate limit list`), with {running} running on this node"
+            )
+        if here and here.handler_max and is_full:
+            return (
+                f"handler {facts.handler!r} has reached its concurrency limit on this node, "
+                f"with {running} running (see its `max_running` option and `quorate limit list`)"
+            )
+        if facts.rate:
+            return f"handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate} per minute (see `quorate limit list`)"
+        return ""
+
+    def _longest(self) -> str:
+        one = self._facts.longest
+        return f". The longest-running task is {one.handler} {one.key} ({_span(one.running_s)})" if one else ""
 
     # -- it has ended
 

@@ -8,19 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
-from quorate.cluster.engine.members.missing_handlers import ParkedSeen, waiting_for_nobody
+from quorate.cluster.engine.load.backlog_counts import ClusterBacklog
 from quorate.cluster.engine.tables.limit_commands import Verb
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.renames import refuse_rename
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.topics import PARTITIONS
 from quorate.cluster.values.views import HandlersView, RenameView, WaitingView
 
 
 class MissingHandlers:
-    """Thread-safe. `seen()`: what this node's reader knows of the parked topic. `own`: the handlers of this node."""
+    """Thread-safe. `own` are this node's handlers, and `seen` returns the latest count of the backlog."""
 
     def __init__(
         self,
@@ -29,18 +28,13 @@ class MissingHandlers:
         *,
         own: Collection[str],
         rules: Callable[[], OperatorRules],
-        seen: Callable[[], ParkedSeen],
+        seen: Callable[[], ClusterBacklog],
     ) -> None:
         self._others, self._changes = others, changes
         self._own, self._rules, self._seen = own, rules, seen
 
     def is_known(self, handler: str) -> bool:
         return handler in self._own or self._others.directory().has(handler)
-
-    def seen(self) -> ParkedSeen:
-        """For the others: what they need no number of is left out."""
-        seen = self._seen()
-        return replace(seen, tasks={name: count for name, count in seen.tasks.items() if not self.is_known(name)})
 
     @property
     def counters(self) -> dict[str, int]:
@@ -66,11 +60,11 @@ class MissingHandlers:
             while (found := self._rules().renames.get(old)) is not None:  # two, if they were made at the same moment
                 self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
-        known = {*self._others.directory().readers, *self._own}
+        known = {*self._others.directory().handlers, *self._own}
         if why := refuse_rename(self._rules().renames, old, new, known):
             raise Refused(why)
         self._changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
 
     def _waiting(self) -> tuple[dict[str, int], bool]:
-        seen = [self._seen(), *(news.parked for news in self._others.news())]
-        return waiting_for_nobody(seen, self.is_known, PARTITIONS)
+        seen = self._seen()
+        return {name: count for name, count in seen.missing.items() if not self.is_known(name)}, seen.is_complete

@@ -31,7 +31,7 @@ from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import PayloadError
 
 LOOK_S = 0.25  # for a change of leader, a step of the clock, the end of a run that others wait for
-AGAIN_S = 1.0  # after Kafka, the ledger or a full lane did not take something
+AGAIN_S = 1.0  # after a refusal by Kafka, the ledger or admission control
 ANSWER_S = 5.0
 HELD_MAX_S = 30.0
 AT_ONCE = 500  # schedules decided on, and firings stored, in one turn

@@ -1,18 +1,17 @@
-"""What the other nodes say of themselves each second, and which handlers they have (shell)."""
+"""The latest news of the other nodes, and the handlers that they have (shell)."""
 
 from __future__ import annotations
-
-from dataclasses import replace
 
 from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
 
-NEWS_OLD_S = 10.0  # a node that was silent for so long does not count
+NEWS_OLD_S = 10.0  # a node that is silent for longer is ignored
+NEWS_CURRENT_S = 4.0  # after a longer silence, its partitions may have a new owner
 
 
 class OtherNodes:
-    """`refresh` is called about once a second, by one thread; the others may be called by any."""
+    """One thread calls `refresh` about once a second. Any thread may call the other methods."""
 
     def __init__(self, keys: KeyService) -> None:
         self._keys = keys
@@ -25,12 +24,13 @@ class OtherNodes:
     def directory(self) -> HandlerDirectory:
         return self._directory
 
-    def refresh(self) -> None:
-        """A node without a link may come back soon, so its handlers are known; but the partitions that it read are others' by now."""
+    def refresh(self) -> list[NodeNews]:
+        """Update the directory, and return the current news of connected nodes, newest first.
+
+        A disconnected node may be back soon, so its handlers stay in the directory for a while.
+        """
         away = set(self._keys.away())
-        told = self._keys.peer_status().items()
-        self._directory = HandlerDirectory.of(
-            replace(decode_news(status), reads={}) if peer in away else decode_news(status)
-            for peer, (age_s, status) in told
-            if age_s < NEWS_OLD_S
-        )
+        told = sorted((age_s, peer, status) for peer, (age_s, status) in self._keys.peer_status().items())
+        recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in told if age_s < NEWS_OLD_S]
+        self._directory = HandlerDirectory.of(news for _, _, news in recent)
+        return [news for age_s, peer, news in recent if age_s < NEWS_CURRENT_S and peer not in away]

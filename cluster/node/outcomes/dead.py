@@ -20,7 +20,7 @@ from quorate.cluster.node.outcomes.result_reader import ResultReader
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.submitting.unique_store import DEAD_VALUE, ToStore, store_bound
 from quorate.cluster.values.dead_record import Settlement, Verb, encode_settlement
-from quorate.cluster.values.envelope import encode_envelope, encode_key
+from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.records import parse_place
@@ -188,14 +188,13 @@ class DeadTasks:
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
         envelope = replace(envelope, handler=self._submits.new_name(envelope.handler))
-        topic = self._submits.topic_for(envelope.handler, envelope.kind, one.priority, 1)
-        if isinstance(topic, Submitted):
-            return topic.error or topic.code
-        fresh = retry_of_dead(envelope, one.view.key, int(time.time() * 1000))
         try:
-            return topic, encode_envelope(fresh)
+            prepared = self._submits.prepare_retry(
+                retry_of_dead(envelope, one.view.key, int(time.time() * 1000)), one.priority
+            )
         except RecordError as error:
             return str(error)
+        return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared
 
     def _settle(
         self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float

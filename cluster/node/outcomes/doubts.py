@@ -1,7 +1,7 @@
-"""A node's door to keys in doubt: what the ledger knows of them, what their parked records add, and the operator's word (shell).
+"""Lists tasks that are in doubt, and records an operator's decision about them (shell).
 
 A key is in doubt when its check could not tell whether an attempt had its effect. It stays so until an operator has looked: *executed*
-makes it final, *retry* lets it run, without a check. Nothing else moves it; the record waits in the parked topic and holds up no other.
+makes it final, *retry* lets it run, without a check. Nothing else moves it; its record stays in the log and delays no other task.
 
 Beside them stand the keys of which more may have happened than should: a run that was marked when another session had its key already.
 """
@@ -11,18 +11,14 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from quorate.cluster.engine.outcomes.dead_search import HISTORY, attempt_views
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
 from quorate.cluster.values.dead_record import read_attempts
-from quorate.cluster.values.envelope import decode_envelope, decode_key
-from quorate.cluster.values.errors import RecordError, Refused, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.parked_record import decode_parked
-from quorate.cluster.values.records import StoredRecord
-from quorate.cluster.values.topics import parked_topic
+from quorate.cluster.values.envelope import Envelope
+from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import DoubtsPage, DoubtView, OvertakenPage, OvertakenView, ResolvedView
 from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, NoQuorum, Outcome
 from quorate.consensus import Refused as RefusedByLedger
@@ -30,17 +26,16 @@ from quorate.consensus import Refused as RefusedByLedger
 _log = logging.getLogger(__name__)
 
 PAGE_DOUBTS_MAX = 1000
-LOOK_FOR_TASKS_S = 3.0  # in the parked topic, which may be long; what is not found is left empty
 BARRIER_S = 2.0
 LOGGED_KEYS_MAX = 10
 WORDS = {"executed": Decision.EXECUTED, "retry": Decision.RETRY}
 
 
 class Doubts:
-    """Thread-safe."""
+    """Thread-safe. `held` returns the envelope of a task that this node has in memory."""
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
-        self._kafka, self._topic, self._keys = kafka, parked_topic(prefix), keys
+    def __init__(self, keys: KeyService, stored: StoredTasks, held: Callable[[int], Envelope | None]) -> None:
+        self._keys, self._stored, self._held = keys, stored, held
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
         self._logged = 0  # how many were in doubt when it was last logged
@@ -53,7 +48,7 @@ class Doubts:
         wanted = sorted(key for key in (set(keys) & doubts.keys() if keys else doubts) if key > after)
         views = self._views(wanted[:PAGE_DOUBTS_MAX], doubts)
         if with_tasks and views:
-            views = self._with_tasks(views, min(LOOK_FOR_TASKS_S, max(0.5, deadline - time.monotonic())))
+            views = self._with_tasks(views, max(0.5, deadline - time.monotonic()))
         more = len(wanted) > PAGE_DOUBTS_MAX
         return DoubtsPage(doubts=tuple(views), total=len(doubts), next=wanted[PAGE_DOUBTS_MAX - 1] if more else 0)
 
@@ -170,30 +165,18 @@ class Doubts:
         return views
 
     def _with_tasks(self, views: list[DoubtView], within_s: float) -> list[DoubtView]:
-        until = time.monotonic() + within_s
-        by_key = {view.key: view for view in views}
-        missing = set(by_key)
-        with TopicSlice(self._kafka, self._topic, timeout_s=within_s) as topic:
-            for record in topic.records(""):
-                task = _parked_task(record, missing, by_key)
-                if task is not None:
-                    by_key[task.key] = task
-                    missing.discard(task.key)
-                if not missing or time.monotonic() >= until:
-                    break
-        return list(by_key.values())
+        """Add what each task's record says. A task whose record is not found in time is left as it is."""
+        envelopes = {view.key: self._held(view.key) for view in views}
+        if wanted := {view.key: view.after for view in views if envelopes[view.key] is None}:
+            envelopes |= {key: task.envelope for key, task in self._stored.find(wanted, within_s)[0].items()}
+        return [_with_task(view, envelopes[view.key]) for view in views]
 
 
-def _parked_task(record: StoredRecord, missing: set[int], views: dict[int, DoubtView]) -> DoubtView | None:
-    try:
-        key = decode_key(record.key)
-        if key not in missing:
-            return None
-        envelope = decode_envelope(decode_parked(record.value)[2])
-    except RecordError:
-        return None
+def _with_task(view: DoubtView, envelope: Envelope | None) -> DoubtView:
+    if envelope is None:
+        return view
     return replace(
-        views[key],
+        view,
         handler=envelope.handler,
         kind=envelope.kind,
         arguments=envelope.arguments,

@@ -1,4 +1,4 @@
-"""Why does this task not run? Facts are gathered from the parts of the node that know them, and `explanation.py` speaks (shell)."""
+"""Gathers the facts about a task that `explanation.py` turns into sentences (shell)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.cluster.node.outcomes.history import TaskHistory
 from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
 from quorate.cluster.node.outcomes.tasks import NodeTasks
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.envelope import tenant_of
+from quorate.cluster.values.envelope import Envelope
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
@@ -81,35 +81,41 @@ class Explanations:
         )
 
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
-        """What the record of a task says that has not ended, wherever it is."""
+        """Add what the record of an unfinished task says, from memory, the delay tiers or the task log."""
         status = facts.status
         here = self._flow.envelope(status.key)
+        if here is not None and status.state is TaskState.RUNNING:
+            place = self._executor.place(status.key, here.handler, here.kind)
+            return replace(facts, handler=here.handler, submitted_ms=here.submitted_ms, place=place)
         if here is not None:
-            is_offered = status.state is TaskState.RUNNING
-            place = self._executor.place(status.key, here.handler, here.kind) if is_offered else None
-            each = tenants_of(self._limits()).get(here.handler, 0) if self._flow.tenants.waits(status.key) else 0
-            return replace(facts, handler=here.handler, submitted_ms=here.submitted_ms, place=place, each_tenant=each)
+            return self._waiting(facts, here, has_tenant=False)
         if status.due_ms > facts.now_ms:
             due = self._delays.find({status.key}, max(0.1, deadline - time.monotonic()))[0].get(status.key)
             return facts if due is None else replace(facts, handler=due.handler, submitted_ms=due.submitted_ms)
         if status.state not in OPEN:
             return facts
         try:
-            found, is_whole = self._stored.find(status.key, max(0.1, deadline - time.monotonic()))
+            found, is_whole = self._stored.find({status.key: 0}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
             return replace(facts, is_whole=False)
-        if found is None:
+        if status.key not in found:
             return replace(facts, is_whole=is_whole)
-        envelope = found.envelope
-        backlog = None if found.is_parked else self._submits.backlog(found.lane)
-        is_aside = found.is_parked and tenant_of(envelope.options)
+        queue, envelope = found[status.key]
+        return self._waiting(facts, envelope, has_tenant=bool(queue.tenant))
+
+    def _waiting(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
+        handler = envelope.handler
+        lane = self._lane_for(handler, envelope.kind).value
+        is_here = handler in self._executor.handlers
         return replace(
             facts,
-            handler=envelope.handler,
+            handler=handler,
             submitted_ms=envelope.submitted_ms,
-            lane=found.lane,
-            backlog=backlog,
-            each_tenant=tenants_of(self._limits()).get(envelope.handler, 0) if is_aside else 0,
+            lane=lane,
+            backlog=self._submits.backlog(lane),
+            each_tenant=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
+            handler_here=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
+            dispatched=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
 
     def _with_limits(self, facts: TaskFacts) -> TaskFacts:

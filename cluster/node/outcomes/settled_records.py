@@ -29,7 +29,8 @@ class SettledRecords:
         is_settled: Callable[[int, str], bool],
         kept_s: float = KEPT_S,
     ) -> None:
-        self._kafka, self._topic, self._deleter = kafka, topic, RecordDeleter(kafka)
+        self._kafka, self._topic = kafka, topic
+        self._deleter: RecordDeleter | None = None  # opened when there is something to delete
         self._outcome_of, self._is_settled, self._kept_s = outcome_of, is_settled, kept_s
         self._look_at = 0.0
 
@@ -46,7 +47,9 @@ class SettledRecords:
                     if record.stored_ms > old_ms or self._is_open(record):
                         break
                     below[self._topic, partition] = record.offset + 1
-        self._deleter.delete_below(below)
+        if below:
+            self._deleter = self._deleter or RecordDeleter(self._kafka)
+            self._deleter.delete_below(below)
 
     def _is_open(self, record: StoredRecord) -> bool:
         one = decode_dead(record.value)

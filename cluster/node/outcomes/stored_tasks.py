@@ -1,86 +1,89 @@
-"""Where does the record of a waiting task stand, and what does it say? Read from Kafka by the node that is asked (shell).
+"""Finds the records of unfinished tasks in Kafka (shell).
 
-A key goes to one partition of each topic, so that is read first, from where the consumers have come to. A record that was passed on to a
-node with its handler stands in another one, so the rest is read too, as far as the time allows.
+The key determines the partition, so that partition of each topic is read first, from its committed offset. The others
+follow as time allows, because partitions may have been added and earlier versions moved records between them.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import closing
 from typing import NamedTuple
 
-from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
 from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.parked_record import decode_parked
-from quorate.cluster.values.records import PartitionId, Span
-from quorate.cluster.values.topics import parked_topic, task_topics
+from quorate.cluster.values.log_record import decode_logged, is_checkpoint
+from quorate.cluster.values.queues import QueueId
 
 FIND_S = 3.0
 
 
 class StoredTask(NamedTuple):
-    """`is_parked`: it waits beside its lane: its handler is paused or missing, its key is held or in doubt."""
-
-    lane: str
+    queue: QueueId
     envelope: Envelope
-    is_parked: bool
 
 
 class StoredTasks:
-    """Thread-safe; one question reads at a time. `committed()`: up to where each partition is done with, as far as known."""
+    """Thread-safe. One search runs at a time, and no Kafka client stays open between searches."""
 
-    def __init__(
-        self, kafka: KafkaAccess | str, prefix: str, *, committed: Callable[[], Mapping[PartitionId, int]]
-    ) -> None:
-        self._kafka, self._parked, self._committed = kafka, parked_topic(prefix), committed
-        self._ends = TopicEnds(kafka, [*task_topics(prefix), self._parked])
+    def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
+        self._kafka, self._prefix = kafka, prefix
         self._reading = threading.Lock()
 
-    def find(self, key: int, timeout_s: float) -> tuple[StoredTask | None, bool]:
-        """And whether all was looked through. Raises `Unavailable`."""
+    def find(self, wanted: Mapping[int, int], timeout_s: float) -> tuple[dict[int, StoredTask], bool]:
+        """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
+
+        Args:
+            wanted: For each key, the `after` of the record to look for. An earlier record is returned if there is no other.
+            timeout_s: Deadline in seconds.
+        """
         deadline = time.monotonic() + min(timeout_s, FIND_S)
+        found: dict[int, StoredTask] = {}
         if not self._reading.acquire(timeout=max(0.0, deadline - time.monotonic())):
-            return None, False
+            return found, False
         try:
-            return self._find(encode_key(key), deadline)
+            return found, self._search(wanted, found, deadline)
         finally:
             self._reading.release()
 
-    def _find(self, key: bytes, deadline: float) -> tuple[StoredTask | None, bool]:
-        committed, ends = self._committed(), self._ends.read(_left_s(deadline))
-        spans = {place: Span(committed.get(place, 0), end) for place, end in ends.items()}
-        counts: dict[str, int] = {}
-        for topic, _ in ends:
-            counts[topic] = counts.get(topic, 0) + 1
-        own = {place for place in spans if place[1] == partition_of(key, keys_together(place[0]), counts[place[0]])}
-        consumer = span_consumer(self._kafka)
-        try:
-            for chosen in (own, spans.keys() - own):
+    def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
+        missing = {encode_key(key): key for key in wanted}
+        spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
+        own = {
+            (topic, partition_of(key, keys_together(topic), count))
+            for topic, count in Counter(topic for topic, _ in spans).items()
+            for key in missing
+        }
+        with closing(span_consumer(self._kafka)) as consumer:
+            for chosen in (spans.keys() & own, spans.keys() - own):
                 part = {place: spans[place] for place in chosen if spans[place].first < spans[place].stop}
                 for (topic, _), messages, _ in read_spans(consumer, part, silence_s=_left_s(deadline)):
                     for message in messages:
-                        if message.key() == key and (found := self._read(topic, message.value())) is not None:
-                            return found, True
-                    if time.monotonic() >= deadline:
-                        return None, False
-            return None, True
-        finally:
-            consumer.close()
+                        key = missing.get(message.key() or b"")
+                        if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
+                            found[key] = task
+                            if task.envelope.after >= wanted[key]:
+                                del missing[encode_key(key)]
+                    if not missing or time.monotonic() >= deadline:
+                        return not missing
+        return True
 
-    def _read(self, topic: str, value: bytes | None) -> StoredTask | None:
-        try:
-            if topic == self._parked:
-                lane, _, record = decode_parked(value)
-                return StoredTask(lane, decode_envelope(record), is_parked=True)
-            return StoredTask(topic.split(".")[-2], decode_envelope(value), is_parked=False)
-        except RecordError:
-            return None
+
+def _decode(topic: str, value: bytes) -> StoredTask | None:
+    if is_checkpoint(value):
+        return None
+    try:
+        queue, envelope = decode_logged(topic, value)
+        return StoredTask(queue, decode_envelope(envelope))
+    except RecordError:
+        return None
 
 
 def _left_s(deadline: float) -> float:

@@ -1,8 +1,8 @@
-"""A node's door for new tasks: each is refused in a sentence, or gets a key and a topic and is stored (shell).
+"""Accepts new tasks: each is either refused with a reason, or gets a key and is stored in Kafka (shell).
 
-What can be said of many tasks at once is said once: a call mostly has one handler, one kind and one priority, so that handler, lane and
-room are looked up per combination, and a task costs its encoding and its delivery report. Tasks with a `unique` value go the longer way of
-`unique_store.py`. Delayed ones are stored on the delay tiers instead of in their lane, and count in no backlog until they are due.
+Most calls have one handler, kind and priority, so validation, admission and the record header are computed once per
+combination. Tasks with a `unique` value go through `unique_store.py`. Delayed tasks are stored in the delay tiers.
+Until an upgraded cluster has switched to the task topic, tasks are written to the lane topics without a header.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from quorate.cluster.engine.load.admission import Admission, LaneBacklog, LaneLoad
-from quorate.cluster.engine.load.tenants import Tenants
+from quorate.cluster.engine.load.admission import Admission
+from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, LaneBacklog
 from quorate.cluster.engine.members.call_check import other_function, refuse_call
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
@@ -25,34 +25,52 @@ from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.node.submitting.unique_store import UNIQUE_VALUE, ToStore, store_bound
 from quorate.cluster.values.delay_tiers import tier_s
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import KEY_MAX, encode_key
+from quorate.cluster.values.envelope import KEY_MAX, KIND_CHARACTERS_MAX, TENANT, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.guarantees import guarantee_options
-from quorate.cluster.values.refusals import encode_new_task, refuse_key, refuse_names, refuse_options, unique_until_ms
+from quorate.cluster.values.legacy_topics import lane_topic
+from quorate.cluster.values.log_record import header_of, queue_of
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.refusals import (
+    encode_new_task,
+    refuse_key,
+    refuse_names,
+    refuse_options,
+    tenant_digest,
+    unique_until_ms,
+)
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
-from quorate.cluster.values.topics import DUE, PRIORITIES, delay_topic, task_topic
+from quorate.cluster.values.topics import DUE, PRIORITIES, delay_topic, tasks_topic
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import Guarantee, Handler
 from quorate.executor.payload import CallShape, call_shape
 
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0
-_TENANT = attrgetter("tenant")
 _FUNCTION = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with so few does not wait for others to travel with
 
 
 class _Decided(NamedTuple):
-    """Where tasks of one sort are stored, and with which options. `topic` "": each on a delay tier, by when it is due."""
+    """How tasks of one combination are stored. `header` is for those without tenant or expiry, and empty before the switch."""
 
     topic: str
+    header: bytes
+    queue: QueueId
     options: Mapping[str, str]
 
 
 class Submits:
-    """Thread-safe. `guarantee`: the cluster's default. `lane_for`: where (handler, kind) is stored. `max_backlog_s` may change at any time.
-    `safe_producer`: one whose records all replicas acknowledge. `may_draw(timeout_s)`: whether new keys may be given out yet."""
+    """Validates and stores tasks. Thread-safe.
+
+    Args:
+        safe_producer: A producer that waits for all replicas.
+        guarantee: The cluster's default guarantee.
+        lane_for: Returns the current lane of a handler and kind.
+        writes_task_log: Returns whether the cluster has switched to the task topic.
+        may_draw: Waits up to the given seconds until keys may be issued, and returns whether they may.
+    """
 
     def __init__(
         self,
@@ -68,6 +86,7 @@ class Submits:
         max_backlog_s: Callable[[], float],
         directory: Callable[[], HandlerDirectory],
         rules: Callable[[], OperatorRules],
+        writes_task_log: Callable[[], bool],
         may_draw: Callable[[float], bool] = lambda _timeout_s: True,
     ) -> None:
         self._prefix, self._keys = prefix, keys
@@ -76,16 +95,17 @@ class Submits:
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
-        self._admission, self._tenants = Admission(), Tenants()
+        self._admission, self._writes_task_log = Admission(), writes_task_log
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
         self._taken: Counter[str] = Counter()
-        self.backlog_ms = 0  # when it was seen last
 
-    def backlog_seen(self, records: Mapping[str, int], loads: Iterable[Mapping[str, LaneLoad]]) -> None:
-        """By lane: what Kafka holds now, and what each node says of its slots."""
+    def backlog_seen(self, seen: ClusterBacklog) -> None:
         with self._lock:
-            self._admission.looked(records, loads)
-            self.backlog_ms = int(time.time() * 1000)
+            self._admission.update(seen)
+
+    def cluster_backlog(self) -> ClusterBacklog:
+        """Return the latest count of the cluster's backlog."""
+        return self._admission.seen
 
     def backlog(self, lane: str) -> LaneBacklog:
         with self._lock:
@@ -99,7 +119,7 @@ class Submits:
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
         """Raises `Unavailable` when keys are needed and no majority answers."""
         deadline = time.monotonic() + timeout_s
-        tasks = self._behind_others(self._renamed(tasks))
+        tasks = self._renamed(tasks)
         decided = self._decide(tasks)
         is_behind = self._is_behind(tasks, timeout_s)
         answers = [self._refusal(task, one, is_behind) for task, one in zip(tasks, decided, strict=True)]
@@ -169,11 +189,17 @@ class Submits:
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys: {error}") from error
 
-    def topic_for(self, handler: str, kind: str, priority: str, count: int) -> str | Submitted:
-        """Where `count` tasks of this sort are to be stored now, or why they are not taken."""
-        return self._refuse_names(handler, priority) or self._decide_topic(
-            self._lane_for(handler, kind), priority, count
-        )
+    def prepare_retry(self, envelope: Envelope, priority: str) -> tuple[str, bytes] | Submitted:
+        """Return the topic and record for the retry of a dead task, or the refusal. Raises `RecordError`."""
+        queue = queue_of(envelope, priority, str(self._lane_for(envelope.handler, envelope.kind)))
+        if refused := self._refuse_names(queue.handler, priority) or self._admit(queue, 1):
+            return refused
+        topic, header = self._destination(queue)
+        if header:
+            envelope = replace(
+                envelope, options={name: one for name, one in envelope.options.items() if name != TENANT}
+            )
+        return topic, header + encode_envelope(envelope)
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
         """Raises `Refused` for tasks that no node would take at any time."""
@@ -201,12 +227,15 @@ class Submits:
         return self._draw(count, timeout_s)
 
     def _record(self, task: NewTask, decided: _Decided, now: float) -> tuple[str, bytes, int]:
-        """Topic, record, and when it is due, `now` if it is not delayed; by the wall clock, in ms. Raises `RecordError`."""
+        """Return the topic, the record and the due time (`now` unless delayed), in Unix milliseconds. Raises `RecordError`."""
         due_ms, expires_ms = times_of(task, now)
-        is_limited = task.handler in self._rules().tenants
-        value = encode_new_task(task, decided.options, int(now), expires_ms, is_limited=is_limited)
+        header = decided.header
+        with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
+        value = encode_new_task(task, decided.options, int(now), expires_ms, with_tenant=with_tenant)
         if due_ms is None:
-            return decided.topic, value, int(now)
+            if header and (task.tenant or expires_ms):
+                header = header_of(QueueId(*decided.queue[:4], tenant_digest(task.tenant), bool(expires_ms)))
+            return decided.topic, header + value, int(now)
         queue = DUE if task.when_due == WhenDue.RUN else task.priority
         topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
         return topic, encode_delayed(Delayed(due_ms, queue, value)), due_ms
@@ -225,12 +254,11 @@ class Submits:
             self.counters["unique_stored_again"] += sum(one.is_again for one in good)
 
     def _decide(self, tasks: Sequence[NewTask]) -> list[_Decided | Submitted]:
-        """What is done with each task, as far as all of its sort have it in common: a place, or a refusal."""
-        lanes = {pair: self._lane_for(*pair) for pair in {(task.handler, task.kind) for task in tasks}}
+        """Return for each task what was decided for its combination of handler, kind and options."""
         sorts = [
             (
                 task.handler,
-                lanes[task.handler, task.kind],
+                task.kind,
                 task.priority,
                 task.guarantee,
                 bool(task.delay_s or task.at_ms),
@@ -246,7 +274,7 @@ class Submits:
     def _decide_sort(
         self,
         handler: str,
-        lane: str,
+        kind: str,
         priority: str,
         wanted: str,
         is_delayed: bool,
@@ -257,13 +285,24 @@ class Submits:
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
             return refused
-        topic = "" if is_delayed else self._decide_topic(lane, priority, count)
-        if isinstance(topic, Submitted):
-            return topic
         try:
-            return _Decided(topic, guarantee_options(self._handlers.get(handler), self._guarantee, wanted))
-        except Refused as refused:
-            return Submitted(key=0, error=str(refused), code="invalid")
+            options = guarantee_options(self._handlers.get(handler), self._guarantee, wanted)
+        except Refused as error:
+            return Submitted(key=0, error=str(error), code="invalid")
+        kind = kind[:KIND_CHARACTERS_MAX]  # a longer one is refused when its envelope is encoded
+        queue = QueueId(handler, kind, priority, str(self._lane_for(handler, kind)))
+        refused = None if is_delayed else self._admit(queue, count)
+        return refused or _Decided(*self._destination(queue), queue, options)
+
+    def _admit(self, queue: QueueId, count: int) -> Submitted | None:
+        with self._lock:
+            return self._admission.admit(queue.handler, queue.lane, count, self._max_backlog_s())
+
+    def _destination(self, queue: QueueId) -> tuple[str, bytes]:
+        """Return the topic and the record header for tasks of this queue."""
+        if self._writes_task_log():
+            return tasks_topic(self._prefix), header_of(queue)
+        return lane_topic(self._prefix, queue.lane, queue.priority), b""
 
     def new_name(self, handler: str) -> str:
         """Under which its tasks run: another one if no node has it and operators have renamed it."""
@@ -279,52 +318,16 @@ class Submits:
             for task in tasks
         ]
 
-    def _behind_others(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
-        """At low priority what a tenant submits beyond its part."""
-        if not any(map(_TENANT, tasks)):
-            return tasks
-        sorts = Counter(
-            (task.tenant, self._lane_for(task.handler, task.kind))
-            for task in tasks
-            if task.tenant and task.priority == "normal"
-        )
-        ahead: dict[tuple[str, str], int] = {}
-        with self._lock:
-            for (tenant, lane), count in sorts.items():
-                seen = self._admission.backlog(lane)
-                task_s = seen.mean_s / seen.slots if seen.slots else 0.0
-                ahead[tenant, lane] = self._tenants.admit(tenant, lane, count, task_s, time.monotonic())
-        placed: list[NewTask] = []
-        for task in tasks:
-            sort = task.tenant, self._lane_for(task.handler, task.kind)
-            if sort in ahead and task.priority == "normal":
-                ahead[sort] -= 1
-                task = task if ahead[sort] >= 0 else replace(task, priority="low")
-            placed.append(task)
-        return placed
-
     def _refuse_names(self, handler: str, priority: str) -> Submitted | None:
         if handler in self._handlers and priority in PRIORITIES:
             return None
-        return refuse_names(handler, priority, {*self._handlers, *self._directory().readers})
+        return refuse_names(handler, priority, {*self._handlers, *self._directory().handlers})
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
         own = self._handlers.get(handler)
         versions = {*self._directory().parameters(handler), *([] if own is None else [own.parameters])}
         reason = None if call is None else refuse_call(handler, versions, call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
-
-    def _decide_topic(self, lane: str, priority: str, count: int) -> str | Submitted:
-        with self._lock:
-            retry_after_s = self._admission.admit(lane, count, self._max_backlog_s())
-            backlog_s = self._admission.backlog(lane).seconds
-        if retry_after_s is not None:
-            error = (
-                f"lane {lane} has {backlog_s:,.0f} s of work waiting, the limit is {self._max_backlog_s():,.0f} s: "
-                f"submit again in {retry_after_s:,.0f} s"
-            )
-            return Submitted(key=0, error=error, code="resource-exhausted", retry_after_s=retry_after_s)
-        return task_topic(self._prefix, lane, priority)
 
     def _refusal(self, task: NewTask, decided: _Decided | Submitted, is_behind: bool) -> Submitted | None:
         if isinstance(decided, Submitted):

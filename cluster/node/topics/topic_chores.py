@@ -1,0 +1,69 @@
+"""Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else (shell).
+
+Every node checks the topics' settings once. The leader also counts the delayed tasks and deletes old dead-letter records.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from quorate.cluster.kafka.queries.lag import LagReader
+from quorate.cluster.node.outcomes.settled_records import SettledRecords
+from quorate.cluster.node.topics.topic_upkeep import adjust_topics
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.topics import delay_group, delay_topics
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import KeyService
+
+LOOK_EVERY_S = 1.0
+STOP_S = 5.0
+
+_log = logging.getLogger(__name__)
+
+
+class TopicChores:
+    """`delayed` is the number of records in the delay tiers, or None unless this node leads and Kafka responds."""
+
+    def __init__(
+        self,
+        settings: NodeSettings,
+        keys: KeyService,
+        settled: SettledRecords,
+        *,
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        self._settings, self._keys, self._settled = settings, keys, settled
+        self.delayed: int | None = None
+        self._thread = WatchedThread("topic-chores", self._run, failed)
+        self.start = self._thread.start
+
+    def stop(self) -> None:
+        self._thread.stop(STOP_S)
+
+    def _run(self) -> None:
+        adjust_topics(self._settings, lambda: len(self._keys.members()), self._thread.stopping)
+        while not self._thread.stopping.is_set():
+            if self._is_leader():
+                self._lead()
+            self._thread.stopping.wait(LOOK_EVERY_S)
+
+    def _is_leader(self) -> bool:
+        return self._keys.leader() == self._settings.listen
+
+    def _lead(self) -> None:
+        prefix = self._settings.prefix
+        lag = LagReader(self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)))
+        try:
+            while self._is_leader() and not self._thread.stopping.is_set():
+                try:
+                    self.delayed = sum(lag.read().values())
+                    self._settled.sweep()
+                except Unavailable as error:
+                    self.delayed = None
+                    _log.debug("backlog_unknown why=%s", error)
+                self._thread.stopping.wait(LOOK_EVERY_S)
+        finally:
+            self.delayed = None
+            lag.close()
