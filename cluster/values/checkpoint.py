@@ -11,8 +11,10 @@ zlib-compressed msgpack array `[position, finished_bytes, [[queue, since_ms, rec
 
 from __future__ import annotations
 
+import contextlib
+import re
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgpack
@@ -55,6 +57,27 @@ class Piece(NamedTuple):
     data: bytes
 
 
+class Pointer(NamedTuple):
+    """Says that the pieces of the checkpoint with this ID and position are among the records in `[first, stop)`."""
+
+    id: int
+    position: int
+    first: int
+    stop: int
+
+    @property
+    def metadata(self) -> str:
+        """The text that is committed with the offset."""
+        return "checkpoint:" + ":".join(map(str, self))
+
+
+def parse_pointer(metadata: str) -> Pointer | None:
+    """Return the pointer in a commit's metadata, or None if it has none."""
+    found = re.fullmatch("checkpoint" + 4 * ":([0-9]{1,19})", metadata)
+    pointer = Pointer(*map(int, found.groups())) if found else None
+    return pointer if pointer is not None and pointer.position <= pointer.first < pointer.stop else None
+
+
 def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]:
     """Return the values of the records to write."""
     rows = [[*one[:3], one.offsets.serialize()] for one in checkpoint.queues]
@@ -90,3 +113,26 @@ def decode_checkpoint(pieces: Sequence[Piece]) -> Checkpoint:
         return Checkpoint(int(position), int(finished_bytes), queues)
     except Exception as error:  # zlib, msgpack and pyroaring raise several unrelated classes
         raise RecordError(f"the checkpoint is damaged: {type(error).__name__}") from error
+
+
+def find_checkpoint(pointer: Pointer, values: Iterable[bytes], start: int) -> Checkpoint:
+    """Return the checkpoint that is among these records, without the offsets below `start`, which are finished.
+
+    Raises:
+        RecordError: The checkpoint is missing, incomplete or damaged.
+    """
+    pieces: dict[int, Piece] = {}
+    for value in values:
+        with contextlib.suppress(RecordError):
+            if (piece := decode_piece(value)).id == pointer.id:
+                pieces[piece.number] = piece
+    if not pieces or any(piece.total != len(pieces) for piece in pieces.values()):
+        raise RecordError("pieces of the checkpoint are missing")
+    checkpoint = decode_checkpoint(list(pieces.values()))
+    if checkpoint.position != pointer.position or any(
+        one.offsets and one.offsets.max() >= pointer.position for one in checkpoint.queues
+    ):
+        raise RecordError("the checkpoint does not match its position")
+    for one in checkpoint.queues:
+        one.offsets.remove_range(0, start)
+    return checkpoint._replace(queues=[one for one in checkpoint.queues if one.offsets])

@@ -51,7 +51,7 @@ class Leaving(NamedTuple):
 
 
 class Closed(NamedTuple):
-    """The partition was lost, or its log was truncated. Nothing more of this assignment is scanned or committed."""
+    """The last event of an assignment: the partition was lost, handed over, deleted or truncated."""
 
     partition: LogPartition
 

@@ -1,7 +1,6 @@
-"""What Kafka says to a reader that gets no records: in the log, as a line a minute (shell).
+"""Turns the errors that Kafka returns to a consumer into advice for the operator, logged at most once a minute.
 
-The library goes on by itself when a broker is away or moves. It cannot repair a missing right, or a group that the broker does not admit,
-and tells so in the place of records.
+The client library recovers by itself when a broker is down or a leader moves. It cannot repair a missing ACL.
 """
 
 from __future__ import annotations
@@ -12,57 +11,78 @@ from collections.abc import Iterable
 
 from confluent_kafka import KafkaError, Message
 
-SAY_AGAIN_S = 60.0
-FORGOTTEN_S = 90.0  # the library asks again, and hears the same, within half a minute
-PASSING = {
+from quorate.cluster.kafka.access.kafka_retry import MOVES
+
+LOG_AGAIN_S = 60.0
+FORGOTTEN_S = 90.0  # a lasting error is repeated within half a minute
+TRANSIENT = MOVES - {KafkaError.UNKNOWN_TOPIC_OR_PART} | {
     KafkaError._PARTITION_EOF,
     KafkaError._ALL_BROKERS_DOWN,
     KafkaError._TRANSPORT,
     KafkaError._RESOLVE,
     KafkaError._TIMED_OUT,
+    KafkaError._TIMED_OUT_QUEUE,
+    KafkaError._WAIT_COORD,
+    KafkaError._AUTO_OFFSET_RESET,
+    KafkaError._DESTROY,
+    KafkaError.REQUEST_TIMED_OUT,
     KafkaError.REBALANCE_IN_PROGRESS,
 }
-DO = {
+ADVICE = {
     KafkaError.TOPIC_AUTHORIZATION_FAILED: "allow this node's Kafka user to read the topic",
-    KafkaError.GROUP_AUTHORIZATION_FAILED: "allow this node's Kafka user to read the consumer group, which has the same name as the topic",
-    KafkaError.INVALID_SESSION_TIMEOUT: "the broker's group.min.session.timeout.ms must be 6000 or less",
+    KafkaError.GROUP_AUTHORIZATION_FAILED: (
+        "allow this node's Kafka user to read the groups that start with the topic prefix; offsets are committed to them"
+    ),
+    KafkaError.UNKNOWN_MEMBER_ID: "stop the consumers that have joined the group; offsets need a group without members",
+    KafkaError.UNKNOWN_TOPIC_OR_PART: "create the topic, or restart a node that is allowed to create it",
 }
 _log = logging.getLogger(__name__)
 
 
 class ReaderErrors:
-    """Of one reader."""
+    """The errors of one consumer. `reader` names what it consumes."""
 
     def __init__(self, reader: str) -> None:
-        self._reader, self._say_at = reader, 0.0
-        self._heard: tuple[float, str] = (0.0, "")  # the last one, and when
+        self._reader, self._log_s = reader, 0.0
+        self._last: tuple[float, str] = (0.0, "")  # when, and the explanation
 
     @property
     def trouble(self) -> str:
-        """Why nothing is read now, with what to do; "" if something is, or may be. Any thread."""
-        heard_at, sentence = self._heard
-        return sentence if time.monotonic() < heard_at + FORGOTTEN_S else ""
+        """Why nothing can be consumed and what to do about it, or "". Any thread."""
+        heard_s, sentence = self._last
+        return sentence if time.monotonic() < heard_s + FORGOTTEN_S else ""
 
-    def joined(self) -> None:
-        """The group has admitted this reader, and on an empty topic no record would show it. What still holds is heard again."""
-        self._heard = (0.0, "")
+    def clear(self) -> None:
+        """Forget the last error, because a request has succeeded."""
+        self._last = (0.0, "")
+
+    joined = clear
 
     def records(self, messages: Iterable[Message]) -> list[Message]:
-        """Those that are records; the others are errors."""
+        """Return the messages that are records, and note the errors among the others."""
         good: list[Message] = []
         for message in messages:
-            error = message.error()
-            if error is None:
+            if (error := message.error()) is None:
                 good.append(message)
-            elif error.code() not in PASSING and not error.retriable():
-                self._hear(error)
-        if good and self._heard[1]:
-            self._heard = (0.0, "")
+            else:
+                self.hear(error)
+        if good:
+            self.clear()
         return good
 
-    def _hear(self, error: KafkaError) -> None:
-        now, todo = time.monotonic(), DO.get(error.code(), "see the broker's log")
-        self._heard = now, f"cannot consume from {self._reader} ({error.str()}): {todo}"
-        if now >= self._say_at:
-            self._say_at = now + SAY_AGAIN_S
-            _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, error.str(), todo)
+    def hear(self, error: KafkaError) -> None:
+        """Note an error, unless it is transient."""
+        if error.code() in TRANSIENT or error.retriable():
+            return
+        now = time.monotonic()
+        self._last = now, self.explain(error)
+        if now >= self._log_s:
+            self._log_s = now + LOG_AGAIN_S
+            _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, error.str(), _advice(error))
+
+    def explain(self, error: KafkaError) -> str:
+        return f"cannot consume from {self._reader} ({error.str()}): {_advice(error)}"
+
+
+def _advice(error: KafkaError) -> str:
+    return ADVICE.get(error.code(), "see the broker's log")

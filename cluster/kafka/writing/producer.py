@@ -16,7 +16,6 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
-from quorate.cluster.kafka.renewable_consumer import renewable
 from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
@@ -25,15 +24,8 @@ QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the library waits so long for more records: thrice the rate when many are sent
 PROMPT_LINGER_MS = 0.0  # when a caller waits for one: a third of the time until it has started elsewhere
-READ_AHEAD_RECORDS = 10_000  # a partition: what a busy node runs while the next fetch is on its way
-READ_AHEAD_KBYTES = 4_096  # a consumer, of which a node has sixteen
-FETCH_AGAIN_MS = 10  # after a full read-ahead; the library's default of a second lets the consumer run dry
-DELAY_READ_AHEAD_KBYTES = 1_024
-DELAY_FETCH_BYTES = 131_072  # of a partition at a time; a larger record still comes
-DELAY_FETCH_WAIT_MS = 400  # below the head start that a record has on its tier (0.9 s at least)
 TOPICS_EVERY_S = 60.0  # partitions may be added by hand
 TOPICS_WITHIN_S = 1.0  # acknowledgements wait so long, when no broker answers anyway
-SESSION_TIMEOUT_MS = 6_000  # the broker's default minimum: a dead node's partitions move after this
 
 _log = logging.getLogger(__name__)
 
@@ -193,44 +185,6 @@ def _reason(error: object) -> str:
     if isinstance(error, KafkaError):
         return "the node's Kafka producer queue is full" if error.name() == "_QUEUE_FULL" else error.str()
     return str(error)
-
-
-def group_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consumer:
-    """A member of `group` that commits by hand only, and shares out every topic evenly.
-
-    Round robin, because the library's cooperative-sticky balances only the count over all topics: nodes that joined one after
-    another ended with whole topics, and one of three ran every task of normal priority. The price is that a rebalance revokes
-    everything for a moment; the consumer drains first."""
-    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(_of_group(group, name))))
-
-
-def delay_consumer(kafka: KafkaAccess | str, *, group: str, name: str) -> Consumer:
-    """As `group_consumer`, for the delay tiers: it pauses often, which throws away what was read ahead, so it reads little ahead; and a
-    partition that goes on waits for the fetch that is under way, so that one is short."""
-    own = _of_group(group, name) | {
-        "queued.max.messages.kbytes": DELAY_READ_AHEAD_KBYTES,
-        "max.partition.fetch.bytes": DELAY_FETCH_BYTES,
-        "fetch.wait.max.ms": DELAY_FETCH_WAIT_MS,
-    }
-    return renewable(lambda: Consumer(KafkaAccess.of(kafka).client(own)))
-
-
-def _of_group(group: str, name: str) -> dict[str, Any]:
-    return QUIET | {
-        "group.id": group,
-        "client.id": name,
-        "partition.assignment.strategy": "roundrobin",
-        "session.timeout.ms": SESSION_TIMEOUT_MS,
-        "heartbeat.interval.ms": 1_000,
-        "auto.offset.reset": "earliest",
-        "enable.auto.commit": False,
-        "enable.auto.offset.store": False,
-        "reconnect.backoff.max.ms": 1_000,
-        "fetch.error.backoff.ms": 100,
-        "queued.min.messages": READ_AHEAD_RECORDS,
-        "queued.max.messages.kbytes": READ_AHEAD_KBYTES,
-        "fetch.queue.backoff.ms": FETCH_AGAIN_MS,
-    }
 
 
 def read_place(message: Message) -> tuple[str, int, int]:

@@ -1,0 +1,26 @@
+"""Creates the Kafka consumers that read assigned partitions and never join their group."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from confluent_kafka import Consumer
+
+from quorate.cluster.kafka.writing.producer import QUIET
+from quorate.cluster.values.kafka_access import KafkaAccess
+
+PROPERTIES = QUIET | {
+    "auto.offset.reset": "error",  # report a truncated log instead of silently continuing somewhere else
+    "enable.auto.commit": False,
+    "enable.auto.offset.store": False,
+    "session.timeout.ms": 6_000,  # without membership, this only limits how long a commit waits for a coordinator
+    "reconnect.backoff.max.ms": 1_000,
+    "fetch.error.backoff.ms": 100,
+    "fetch.queue.backoff.ms": 5,  # after a full read-ahead; the default of a second lets the consumer run dry
+}
+
+
+def assigned_consumer(kafka: KafkaAccess | str, group: str, properties: Mapping[str, Any] | None = None) -> Consumer:
+    """Return a consumer for use with `assign`, whose offsets belong to `group`. `properties` override the defaults."""
+    return Consumer(KafkaAccess.of(kafka).client({**PROPERTIES, "group.id": group, **(properties or {})}))

@@ -1,0 +1,284 @@
+"""Reads the task log for the flow thread, and saves its progress in Kafka. `log_events.py` defines the messages.
+
+Three threads have one consumer each, so that none waits for another's requests:
+
+- `log-scanner` reads the open partitions to their ends (`scanning.py`).
+- `log-rereader` reads ranges on request (`rereading.py`).
+- `log-keeper`, in this file, watches the topics, opens partitions (`opening.py`), commits and writes checkpoints
+  (`saving.py`), and deletes finished records.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from functools import partial
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+
+from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.opening import ASK_S, Opener
+from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
+from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
+from quorate.cluster.kafka.consuming.rereading import RANGE_PROPERTIES, Rereader
+from quorate.cluster.kafka.consuming.scanning import MISSING, SCAN_PROPERTIES, Scan
+from quorate.cluster.kafka.topics.completed_records import KEPT_S, CompletedRecords
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
+from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.log_events import LogInbox, Progress, Reread
+from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.topics import delay_topic, tasks_topic
+from quorate.cluster.watched_thread import WatchedThread
+
+CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for a task's key
+BUSY_S = 0.01  # between two steps while a flush or commit is outstanding
+RETRY_S = 0.25
+PROBE_EVERY_S = 2.0  # asks about the task topic only
+LIST_EVERY_S = 30.0  # lists all topics
+TROUBLE_AFTER_S = 6.0
+DELETER_KEPT_S = 20.0  # its requests are asynchronous
+STOP_S = 2.0
+
+_log = logging.getLogger(__name__)
+
+
+class LogScanner:
+    """A `PartitionReader` for the task topic and the legacy topics. Any thread may call its methods.
+
+    Args:
+        kafka: The Kafka cluster.
+        prefix: The prefix of the topics.
+        inbox: Receives the events.
+        flushes: What progress waits for before it is saved.
+        producer: Writes checkpoints. It must use `acks=all`.
+        failed: Called with the exception if one of the threads dies.
+        kept_s: How long records stay in Kafka after their offset was committed.
+
+    Attributes:
+        partition_count: The largest partition count of these topics and the near delay tier, or 0 while unknown.
+    """
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        inbox: LogInbox,
+        flushes: FlushBarrier,
+        *,
+        producer: TaskProducer,
+        failed: Callable[[BaseException], None],
+        kept_s: float = KEPT_S,
+    ) -> None:
+        self._kafka, self._flushes, self._producer = KafkaAccess.of(kafka), flushes, producer
+        self._topic = self._group = tasks_topic(prefix)
+        self._topics, self._near_tier = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
+        self.partition_count = 0
+        self._counts: dict[str, int] = {}
+        self._probe_s = self._list_s = 0.0
+        self._outage: tuple[float, str] | None = None  # since when, and why
+        self._retry_s: dict[PartitionId, float] = {}  # for partitions that could not be opened
+        self._checkpoints = 0
+        self._completed = CompletedRecords(kept_s)
+        self._deleter: tuple[RecordDeleter, float] | None = None  # with the time of its last use
+        self._wake = threading.Event()
+        self._refusals = Refusals(self._kafka, log_refusal)
+        self._scan_errors, self._keeper_errors = ReaderErrors(self._topic), ReaderErrors(self._topic)
+        self._owned = OwnedLogs(inbox)
+        self._scan = Scan(self._owned, inbox, self._scan_errors, self._wake.set)
+        self._rereader = Rereader(self._kafka, self._group, inbox, failed)
+        self._scanner = WatchedThread("log-scanner", self._run_scanner, failed)
+        self._keeper = WatchedThread("log-keeper", self._run_keeper, failed)
+        self._threads = self._keeper, self._scanner, self._rereader.thread
+
+    def start(self) -> None:
+        for thread in self._threads:
+            thread.start()
+
+    def stop(self) -> None:
+        """Save the remaining progress and end the threads, within a few seconds."""
+        for thread in self._threads:
+            thread.stopping.set()
+        self._wake.set()
+        self._scan.wake.set()
+        self._rereader.wake()
+        deadline = time.monotonic() + 2 * STOP_S
+        for thread in self._threads:
+            thread.stop(max(0.0, deadline - time.monotonic()))
+
+    def assign(self, grants: Mapping[int, Grant]) -> None:
+        if grants != self._owned.grants:
+            if grants.keys() - self._owned.grants.keys():
+                self._probe_s = self._list_s = 0.0  # topics or partitions may have been added
+            self._owned.assign(grants)
+            self._wake.set()
+
+    def has_released(self, number: int, epoch: int) -> bool:
+        return self._owned.has_released(number, epoch)
+
+    def save(self, progress: Progress) -> None:
+        """Commit progress once the ledger's marks are on disk. Progress of a closed assignment is ignored."""
+        log = self._owned.logs.get((progress.partition.topic, progress.partition.number))
+        if log is not None and log.partition == progress.partition:
+            log.saved.add(progress, self._flushes.ticket(), time.monotonic())
+            self._wake.set()
+
+    def reread(self, request: Reread) -> None:
+        """Read records of any partition again. Exactly one `Fetched` follows, within a few seconds."""
+        self._rereader.reread(request)
+
+    @property
+    def trouble(self) -> str:
+        if (outage := self._outage) is not None and time.monotonic() >= outage[0] + TROUBLE_AFTER_S:
+            return self._refusals.last or outage[1]
+        return self._keeper_errors.trouble or self._scan_errors.trouble
+
+    @property
+    def counters(self) -> dict[str, int]:
+        return {
+            "scanned_records": self._scan.records,
+            "reread_bytes": self._rereader.read_bytes,
+            "checkpoints": self._checkpoints,
+        }
+
+    def _run_scanner(self) -> None:
+        with closing(assigned_consumer(self._kafka, self._group, SCAN_PROPERTIES)) as consumer:
+            while not self._scanner.stopping.is_set():
+                self._scan.step(consumer)
+
+    def _run_keeper(self) -> None:
+        callbacks = {"on_commit": self._on_commit, "error_cb": self._refusals}
+        with closing(assigned_consumer(self._kafka, self._group, RANGE_PROPERTIES | callbacks)) as consumer:
+            opener = Opener(self._kafka, self._group, consumer)
+            while not self._keeper.stopping.is_set():
+                self._wake.clear()
+                self._watch_topics(consumer)
+                is_opening = self._open_partitions(opener)
+                is_saving = self._save(consumer)
+                self._delete_finished()
+                wait_s = RETRY_S if is_opening else self._probe_s - time.monotonic()
+                if not self._keeper.stopping.is_set():
+                    self._wake.wait(BUSY_S if is_saving else wait_s)
+            deadline = time.monotonic() + STOP_S
+            while self._save(consumer) and time.monotonic() < deadline:
+                time.sleep(BUSY_S)
+
+    def _watch_topics(self, consumer: Consumer) -> None:
+        """Check that Kafka answers, and follow the creation, growth and deletion of topics."""
+        now = time.monotonic()
+        if now < self._probe_s:
+            return
+        self._probe_s = now + PROBE_EVERY_S
+        try:
+            topic = consumer.list_topics(self._topic, timeout=ASK_S).topics[self._topic]
+            is_changed = len(topic.partitions) != self._counts.get(self._topic, 0) or self._scan.missing.is_set()
+            if is_changed or now >= self._list_s:
+                self._list_topics(consumer)
+                self._list_s = now + LIST_EVERY_S
+        except KafkaException:
+            why = f"no Kafka broker answers at {self._kafka}"
+        else:
+            if topic.error is None:
+                self._outage = self._refusals.last = None
+                return
+            why = self._keeper_errors.explain(topic.error)
+        self._outage = now if self._outage is None else self._outage[0], why
+        self._probe_s = time.monotonic() + RETRY_S
+
+    def _list_topics(self, consumer: Consumer) -> None:
+        self._scan.missing.clear()
+        found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=ASK_S).topics.items()}
+        self._counts = {name: found[name] or self._counts.get(name, 0) for name in self._topics if name in found}
+        self.partition_count = max([found.get(self._near_tier, 0), *self._counts.values()])
+        for (topic, number), log in self._owned.logs.items():
+            if number >= self._counts.get(topic, 0):
+                self._owned.close(log)
+
+    def _open_partitions(self, opener: Opener) -> bool:
+        """Open the granted partitions of one topic, or retry one partition. Return whether any are still unopened."""
+        grants, logs, now = self._owned.grants, self._owned.logs, time.monotonic()
+        numbers = [number for number, grant in grants.items() if not grant.is_leaving]
+        wanted = [(topic, each) for topic, count in self._counts.items() for each in numbers if each < count]
+        unopened = [partition for partition in wanted if partition not in logs]
+        self._retry_s = {partition: at_s for partition, at_s in self._retry_s.items() if partition in unopened}
+        untried = [partition for partition in unopened if partition not in self._retry_s]
+        batch = [partition for partition in untried if partition[0] == untried[0][0]]
+        if not batch and self._retry_s:  # alone, so that a partition without a leader does not fail the others
+            oldest = min(self._retry_s, key=self._retry_s.__getitem__)
+            batch = [oldest] if now >= self._retry_s[oldest] else []
+        if batch:
+            self._open(opener, batch, grants)
+            self._wake.set()
+        return bool(unopened)
+
+    def _open(self, opener: Opener, batch: Sequence[PartitionId], grants: Mapping[int, Grant]) -> None:
+        topic, may_be_truncated = batch[0][0], not self._owned.truncated.isdisjoint(batch)
+        try:
+            openings = opener.open(topic, [number for _, number in batch], may_be_truncated=may_be_truncated)
+        except KafkaException as error:
+            _log.info("partitions_not_opened topic=%s why=%s", topic, error)
+            self._retry_s |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
+            self._hear(error.args[0])
+            return
+        self._rereader.drop_read_ahead()
+        for number, opening in openings.items():
+            self._owned.open((topic, number), grants[number], opening)
+        self._scan.wake.set()
+
+    def _save(self, consumer: Consumer) -> bool:
+        """Write checkpoints and send commits. Return whether any flush or commit is outstanding."""
+        for message in consumer.consume(100, 0):  # also runs the callbacks
+            if (error := message.error()) is not None:
+                self._hear(error)
+        logs, now = self._owned.logs.values(), time.monotonic()
+        for log in logs:
+            if values := log.saved.take_flushed(self._flushes):
+                self._checkpoints += 1
+                records = [(CHECKPOINT_KEY, value) for value in values]
+                self._producer.send(log.id[0], records, partial(_checkpoint_answered, log), log.id[1])
+        if commits := [commit for log in logs if (commit := log.saved.next_commit(now)) is not None]:
+            try:
+                consumer.commit(offsets=commits, asynchronous=True)
+            except KafkaException as error:
+                self._hear(error.args[0])
+        return any(log.saved.is_busy for log in logs)
+
+    def _on_commit(self, error: KafkaError | None, parts: Sequence[TopicPartition]) -> None:
+        for part in parts:
+            if (failure := part.error if part.error is not None else error) is not None:
+                _log.warning(
+                    "commit_repeated topic=%s partitions=%s why=%s", part.topic, [part.partition], failure.str()
+                )
+                self._hear(failure)
+            elif (log := self._owned.logs.get((part.topic, part.partition))) is not None:
+                log.saved.confirm(part.offset, part.metadata or "")
+                self._keeper_errors.clear()
+
+    def _hear(self, error: KafkaError) -> None:
+        if error.code() in MISSING:
+            self._scan.missing.set()
+        else:
+            self._keeper_errors.hear(error)
+
+    def _delete_finished(self) -> None:
+        now = time.monotonic()
+        committed = {key: offset for key, log in self._owned.logs.items() if (offset := log.saved.committed)}
+        old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
+        if old:
+            self._deleter = RecordDeleter(self._kafka) if self._deleter is None else self._deleter[0], now
+            self._deleter[0].delete_below(old)
+        elif self._deleter is not None and now >= self._deleter[1] + DELETER_KEPT_S:
+            self._deleter = None
+
+
+def _checkpoint_answered(log: OwnedLog, answers: list[Answer]) -> None:
+    if why := next((reason for _, reason in answers if reason is not None), None):
+        _log.warning("checkpoint_not_written topic=%s partition=%d why=%s", *log.id, why)
+        log.saved.write_failed()

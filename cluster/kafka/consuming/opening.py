@@ -1,0 +1,131 @@
+"""Finds out where the scan of a partition starts: its committed offset, its checkpoint, and whether it was truncated.
+
+A commit carries the highest leader epoch that its writer had read. A leader that truncates the log has a higher epoch,
+so a record below the committed offset that has a higher epoch is a new record, which nobody has read.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from bisect import bisect_right
+from collections.abc import Sequence
+from contextlib import closing
+from typing import NamedTuple
+
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaError, KafkaException, Message, TopicPartition
+
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
+from quorate.cluster.kafka.consuming.rereading import RangeReader
+from quorate.cluster.values.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.log_record import is_checkpoint
+from quorate.cluster.values.records import PartitionId
+
+ASK_S = 4.0
+CHECKPOINT_S = 15.0
+
+_log = logging.getLogger(__name__)
+
+
+class Opening(NamedTuple):
+    """The state of a partition in Kafka.
+
+    Attributes:
+        low: The first retained offset.
+        start: The oldest offset that may be unfinished.
+        end: The end of the log.
+        leader_epoch: No record below `position` has a higher epoch, unless the log was truncated.
+        checkpoint: The checkpoint to start from, if any.
+        pointer: Where that checkpoint is stored.
+    """
+
+    low: int
+    start: int
+    end: int
+    leader_epoch: int
+    checkpoint: Checkpoint | None = None
+    pointer: Pointer | None = None
+
+    @property
+    def position(self) -> int:
+        """The first offset to scan."""
+        return self.start if self.checkpoint is None else self.checkpoint.position
+
+
+def epoch_of(item: Message | TopicPartition) -> int:
+    epoch = item.leader_epoch if isinstance(item, TopicPartition) else item.leader_epoch()
+    return UNKNOWN if epoch is None else epoch
+
+
+class Opener:
+    """Uses a consumer of `group` that has `RANGE_PROPERTIES`, in that consumer's thread."""
+
+    def __init__(self, kafka: KafkaAccess, group: str, consumer: Consumer) -> None:
+        self._kafka, self._group, self._consumer = kafka, group, consumer
+        self._ranges = RangeReader(consumer)
+
+    def open(self, topic: str, numbers: Sequence[int], *, may_be_truncated: bool) -> dict[int, Opening]:
+        """Return the state of these partitions. Raises `KafkaException`.
+
+        Unless `may_be_truncated` is set, only an obvious truncation is found here, and any other by the scan.
+        """
+        commits = _committed(self._consumer, topic, numbers)
+        lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
+        uncommitted = [number for number in numbers if commits[number].offset < 0 and lows[number] < ends[number]]
+        if uncommitted and topic != self._group:  # a legacy topic, whose old group has the topic's name
+            with closing(assigned_consumer(self._kafka, topic)) as old_group:
+                commits |= _committed(old_group, topic, uncommitted)
+        try:
+            return {each: self._open(commits[each], lows[each], ends[each], may_be_truncated) for each in numbers}
+        finally:
+            self._ranges.release()
+
+    def _open(self, commit: TopicPartition, low: int, end: int, may_be_truncated: bool) -> Opening:
+        partition, epoch = (commit.topic, commit.partition), epoch_of(commit)
+        start = max(low, commit.offset)
+        if may_be_truncated or start > end:
+            offsets = range(low, min(start, end))
+            start = low + bisect_right(offsets, epoch, key=lambda offset: self._epoch_at(partition, offset, end))
+            if start < commit.offset:
+                _log.warning(
+                    "log_truncated topic=%s partition=%d committed=%d start=%d", *partition, commit.offset, start
+                )
+        opening, pointer = Opening(low, start, end, epoch), parse_pointer(commit.metadata or "")
+        if pointer is None or pointer.position <= start or pointer.stop > end:
+            return opening
+        records = self._ranges.read(partition, pointer.first, pointer.stop, time.monotonic() + CHECKPOINT_S)
+        pieces = [record for record in records if is_checkpoint(record.value())]
+        try:
+            checkpoint = find_checkpoint(pointer, [piece.value() or b"" for piece in pieces], start)
+        except RecordError as error:
+            _log.warning("checkpoint_ignored topic=%s partition=%d why=%s", *partition, error)
+            return opening
+        return Opening(low, start, end, max(epoch, epoch_of(pieces[0])), checkpoint, pointer)
+
+    def _epoch_at(self, partition: PartitionId, offset: int, end: int) -> int:
+        """Return the epoch of a record, or 0 if it has none, so that a commit without an epoch vouches for nothing."""
+        record = next(self._ranges.read(partition, offset, end, time.monotonic() + ASK_S), None)
+        if record is None:
+            raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
+        return max(0, epoch_of(record))
+
+    def _offsets(self, topic: str, numbers: Sequence[int], which: int) -> dict[int, int]:
+        asked = [TopicPartition(topic, number, which) for number in numbers]
+        found = _by_number(self._consumer.offsets_for_times(asked, timeout=ASK_S))
+        if any(part.offset < 0 for part in found.values()):
+            raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
+        return {number: part.offset for number, part in found.items()}
+
+
+def _committed(consumer: Consumer, topic: str, numbers: Sequence[int]) -> dict[int, TopicPartition]:
+    return _by_number(consumer.committed([TopicPartition(topic, number) for number in numbers], timeout=ASK_S))
+
+
+def _by_number(parts: Sequence[TopicPartition]) -> dict[int, TopicPartition]:
+    for part in parts:
+        if part.error is not None:
+            raise KafkaException(part.error)
+    return {part.partition: part for part in parts}

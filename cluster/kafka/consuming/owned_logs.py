@@ -1,0 +1,92 @@
+"""The partitions that are open, shared by the threads of the log scanner.
+
+One lock orders each partition's events: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+from collections.abc import Mapping
+
+from quorate.cluster.kafka.consuming.opening import Opening
+from quorate.cluster.kafka.consuming.saving import SavedProgress
+from quorate.cluster.values.log_events import Closed, Leaving, LogInbox, LogPartition, Opened, Scanned
+from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.records import PartitionId
+
+_assignments = itertools.count(1)
+
+
+class OwnedLog:
+    """One assignment of one partition.
+
+    Attributes:
+        position: The next offset to scan.
+        anchor: The offset at which fetching starts. If the record before `position` exists, it is fetched too: its
+            epoch shows whether the log was truncated, and lets the client library detect later truncations.
+    """
+
+    def __init__(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
+        self.id, self.grant_epoch = partition, grant.epoch
+        self.partition = LogPartition(*partition, next(_assignments))
+        self.position = opening.position
+        self.anchor = max(opening.low, opening.position - 1)
+        self.is_leaving = False
+        self.saved = SavedProgress(partition, opening)
+
+
+class OwnedLogs:
+    """Any thread may call these methods. `grants` and `logs` are replaced and never changed, so reading needs no lock.
+
+    Attributes:
+        truncated: Partitions that were closed because their log may have been truncated, and are not open again yet.
+    """
+
+    def __init__(self, inbox: LogInbox) -> None:
+        self._inbox, self._lock = inbox, threading.RLock()
+        self.grants: Mapping[int, Grant] = {}
+        self.logs: Mapping[PartitionId, OwnedLog] = {}
+        self.truncated: frozenset[PartitionId] = frozenset()
+
+    def assign(self, grants: Mapping[int, Grant]) -> None:
+        with self._lock:
+            self.grants = dict(grants)
+            for log in self.logs.values():
+                grant = grants.get(log.partition.number)
+                if grant is None or grant.epoch != log.grant_epoch or (log.is_leaving and not grant.is_leaving):
+                    self.close(log)
+                elif grant.is_leaving and not log.is_leaving:
+                    log.is_leaving = True
+                    self._inbox.put(Leaving(log.partition))
+
+    def open(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
+        """Add a partition, unless its grant has changed while Kafka was being asked."""
+        with self._lock:
+            if self.grants.get(partition[1]) == grant:
+                log = OwnedLog(partition, grant, opening)
+                is_clean = grant.is_clean and partition not in self.truncated
+                self.logs, self.truncated = {**self.logs, partition: log}, self.truncated - {partition}
+                self._inbox.put(Opened(log.partition, opening.start, opening.end, opening.checkpoint, is_clean))
+
+    def deliver(self, log: OwnedLog, scanned: Scanned) -> None:
+        with self._lock:
+            if self.logs.get(log.id) is log and not log.is_leaving:
+                self._inbox.put(scanned)
+
+    def close(self, log: OwnedLog, *, is_truncated: bool = False) -> None:
+        with self._lock:
+            if self.logs.get(log.id) is log:
+                if is_truncated:
+                    self.truncated |= {log.id}
+                self.logs = {partition: other for partition, other in self.logs.items() if other is not log}
+                self._inbox.put(Closed(log.partition))
+
+    def has_released(self, number: int, epoch: int) -> bool:
+        with self._lock:
+            grant, now = self.grants.get(number), time.monotonic()
+            logs = [log for log in self.logs.values() if log.partition.number == number]
+        if grant is None or grant.epoch != epoch or not grant.is_leaving:
+            return False
+        return all(log.saved.is_released(now) for log in logs)

@@ -1,0 +1,188 @@
+"""Reads ranges of the log by offset: task bodies that are not cached, and checkpoints."""
+
+from __future__ import annotations
+
+import logging
+import queue
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from typing import cast
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
+
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.log_events import Fetched, LogInbox, Reread
+from quorate.cluster.values.log_record import group_records
+from quorate.cluster.values.records import PartitionId
+from quorate.cluster.watched_thread import WatchedThread
+
+RANGE_PROPERTIES = {
+    "fetch.wait.max.ms": 5,  # the next range waits for the fetch that is in flight
+    "max.partition.fetch.bytes": 262_144,  # a larger record is still returned
+    "queued.min.messages": 2_000,
+    "queued.max.messages.kbytes": 1_024,
+    "enable.partition.eof": True,
+}
+BATCH_RECORDS = 2_000
+REQUESTS_MAX = 10_000  # further requests fail immediately
+ANSWER_WITHIN_S = 3.0
+UNASSIGN_AFTER_S = 0.5
+CLOSE_AFTER_S = 10.0
+
+_log = logging.getLogger(__name__)
+
+
+def columns_of(records: Sequence[Message]) -> tuple[list[int], list[bytes], list[bytes]]:
+    """Return the offsets, keys and values of records. A missing key or value becomes empty."""
+    offsets = cast("list[int]", list(map(Message.offset, records)))
+    keys, values = map(Message.key, records), map(Message.value, records)
+    return offsets, [key or b"" for key in keys], [value or b"" for value in values]
+
+
+def next_messages(consumer: Consumer, timeout_s: float) -> list[Message]:
+    """Wait for one message, and return it together with those that have already arrived."""
+    first = consumer.poll(timeout_s)
+    return [] if first is None else [first, *consumer.consume(BATCH_RECORDS - 1, 0)]
+
+
+class RangeReader:
+    """Reads one range at a time with a consumer that has `RANGE_PROPERTIES`. For one thread.
+
+    Attributes:
+        position: Every record from the start of the current range up to this offset has been returned.
+    """
+
+    def __init__(self, consumer: Consumer) -> None:
+        self.consumer, self.position = consumer, 0
+        self._partition: PartitionId | None = None
+        self._ahead: deque[Message] = deque()
+
+    def read(self, partition: PartitionId, first: int, stop: int, deadline: float) -> Iterator[Message]:
+        """Yield the records in `[first, stop)`, up to the end of the log.
+
+        Raises:
+            KafkaException: Kafka returned an error, or did not answer before `deadline` on the monotonic clock.
+        """
+        ahead = self._ahead
+        reach = max(self.position, ahead[-1].offset() or 0) if ahead else self.position
+        is_continued = partition == self._partition and self.position <= first <= reach
+        self.position = first
+        if not is_continued:
+            self._assign(partition)
+        while self.position < stop:
+            if not ahead:
+                if (left_s := deadline - time.monotonic()) <= 0:
+                    raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
+                ahead.extend(next_messages(self.consumer, left_s))
+            elif (error := ahead[0].error()) is not None:
+                ahead.popleft()
+                if error.code() != KafkaError._PARTITION_EOF:
+                    self._skip_deleted(partition, error, deadline)
+                elif not is_continued:  # otherwise the log may have grown since it was read ahead
+                    return
+            elif (offset := ahead[0].offset() or 0) >= stop:
+                self.position = stop
+            else:
+                record = ahead.popleft()
+                if offset >= self.position:
+                    self.position = offset + 1
+                    yield record
+
+    def release(self) -> None:
+        """Stop fetching, and drop the records that were read ahead."""
+        if self._partition is not None:
+            self._partition = None
+            self._ahead.clear()
+            self.consumer.unassign()
+
+    def _assign(self, partition: PartitionId) -> None:
+        self.release()
+        self.consumer.assign([TopicPartition(*partition, self.position)])
+        self._partition = partition
+
+    def _skip_deleted(self, partition: PartitionId, error: KafkaError, deadline: float) -> None:
+        """Continue at the start of the log if the error is due to deleted records, and raise it otherwise."""
+        self.release()
+        if error.code() == KafkaError._AUTO_OFFSET_RESET:
+            left_s = max(0.0, deadline - time.monotonic())
+            low, _ = self.consumer.get_watermark_offsets(TopicPartition(*partition), timeout=left_s)
+            if low > self.position:
+                self.position = low
+                return self._assign(partition)
+        raise KafkaException(error)
+
+
+class Rereader:
+    """Answers `Reread` requests in order, in its own thread. Its consumer exists only while requests arrive."""
+
+    def __init__(
+        self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Callable[[BaseException], None]
+    ) -> None:
+        self._kafka, self._group, self._inbox = kafka, group, inbox
+        self._requests: queue.SimpleQueue[tuple[Reread, float] | None] = queue.SimpleQueue()
+        self._reader: RangeReader | None = None
+        self._is_stale = False
+        self.read_bytes = 0
+        self.thread = WatchedThread("log-rereader", self._run, failed)
+
+    def reread(self, request: Reread) -> None:
+        """Queue a request. Any thread."""
+        if self._requests.qsize() >= REQUESTS_MAX or self.thread.stopping.is_set():
+            self._inbox.put(Fetched(request, (), request.first))
+        else:
+            self._requests.put((request, time.monotonic() + ANSWER_WITHIN_S))
+
+    def drop_read_ahead(self) -> None:
+        """Do not answer further requests from records that were fetched before a truncation. Any thread."""
+        self._is_stale = True
+
+    def wake(self) -> None:
+        self._requests.put(None)
+
+    def _run(self) -> None:
+        try:
+            while not (self.thread.stopping.is_set() and self._requests.empty()):
+                if (queued := self._next_request()) is not None:
+                    self._inbox.put(self._answer(*queued))
+        finally:
+            self._close()
+
+    def _next_request(self) -> tuple[Reread, float] | None:
+        if self._reader is not None:
+            for idle_s, give_up in ((UNASSIGN_AFTER_S, self._reader.release), (CLOSE_AFTER_S, self._close)):
+                try:
+                    return self._requests.get(timeout=idle_s)
+                except queue.Empty:
+                    give_up()
+        return self._requests.get()
+
+    def _answer(self, request: Reread, deadline: float) -> Fetched:
+        records: list[Message] = []
+        size, stop = 0, request.first
+        if self.thread.stopping.is_set() or time.monotonic() >= deadline:
+            return Fetched(request, (), stop)
+        try:
+            reader = self._reader or RangeReader(assigned_consumer(self._kafka, self._group, RANGE_PROPERTIES))
+            self._reader = reader
+            if self._is_stale:
+                self._is_stale = False
+                reader.release()
+            for record in reader.read((request.topic, request.partition), request.first, request.stop, deadline):
+                records.append(record)
+                size += len(record)
+                if size >= request.bytes_max:
+                    break
+            stop = min(reader.position, request.stop)
+        except KafkaException as error:
+            _log.debug("reread_failed topic=%s partition=%d why=%s", request.topic, request.partition, error)
+            if records:  # a slow connection still makes progress
+                stop = (records[-1].offset() or 0) + 1
+        self.read_bytes += size
+        return Fetched(request, group_records(request.topic, *columns_of(records)), stop)
+
+    def _close(self) -> None:
+        reader, self._reader = self._reader, None
+        if reader is not None:
+            reader.consumer.close()

@@ -1,0 +1,144 @@
+"""Decides what to commit for one partition, and when to write a checkpoint.
+
+Progress first waits for the ledger's flush. Then its offset is committed and its checkpoint written. The commit points
+to the checkpoint only after the scan has read all of its pieces back, because an offset from a producer's
+acknowledgment says nothing about truncations between the records that the checkpoint describes and the checkpoint.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import secrets
+import threading
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from confluent_kafka import TopicPartition
+
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.opening import Opening
+from quorate.cluster.values.checkpoint import Pointer, decode_piece, encode_checkpoint
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.log_events import Progress
+from quorate.cluster.values.log_record import is_checkpoint
+from quorate.cluster.values.records import PartitionId
+
+REPEAT_S = 1.0  # for a commit that failed or was not answered
+REFRESH_S = 120.0  # Kafka expires the offsets of a group without members
+RELEASE_WITHIN_S = 3.0  # after this, the next owner may have to read some finished records again
+UNSEEN_CHECKPOINTS_MAX = 8  # the oldest is forgotten
+
+
+@dataclass(slots=True)
+class _Unseen:
+    """A checkpoint that was sent to Kafka. `offsets` has those of the pieces that were scanned, by piece number."""
+
+    position: int
+    offsets: dict[int, int] = field(default_factory=dict)
+
+
+class SavedProgress:
+    """The progress of one assignment. Any thread may call these methods.
+
+    Attributes:
+        leader_epoch: The highest epoch that the scan has verified.
+        committed: The offset that Kafka has confirmed, if any.
+    """
+
+    def __init__(self, partition: PartitionId, opening: Opening) -> None:
+        self._partition, self._lock = partition, threading.Lock()
+        self.leader_epoch, self._offset, self._pointer = opening.leader_epoch, opening.start, opening.pointer
+        self.committed: int | None = None
+        self._flushing: list[tuple[int, Progress]] = []  # with their tickets; at most two
+        self._unseen: dict[int, _Unseen] = {}
+        self._sent: tuple[int, str] | None = None
+        self._confirmed: tuple[int, str] | None = None
+        self._sent_s = 0.0
+        self._release_s = math.inf
+
+    def add(self, progress: Progress, ticket: int, now: float) -> None:
+        with self._lock:
+            if len(self._flushing) == 2:  # the first keeps its ticket, so steady progress cannot postpone it forever
+                replaced = self._flushing.pop()[1]
+                progress = progress._replace(checkpoint=progress.checkpoint or replaced.checkpoint)
+            self._flushing.append((ticket, progress))
+            if progress.is_last:
+                self._release_s = now + RELEASE_WITHIN_S
+
+    def take_flushed(self, flushes: FlushBarrier) -> list[bytes]:
+        """Accept the progress whose flush is over, and return the checkpoint records to write. For one thread."""
+        values: list[bytes] = []
+        while (first := self._first_flushing()) is not None and flushes.is_over(first[0]):
+            offset, checkpoint, checkpoint_id = first[1].offset, first[1].checkpoint, secrets.randbits(63)
+            is_useful = checkpoint is not None and checkpoint.position > offset
+            if checkpoint is not None and is_useful:
+                values += encode_checkpoint(checkpoint, checkpoint_id)
+            with self._lock:
+                del self._flushing[0]
+                self._offset = offset
+                if checkpoint is not None and is_useful:
+                    self._unseen[checkpoint_id] = _Unseen(checkpoint.position)
+                if len(self._unseen) > UNSEEN_CHECKPOINTS_MAX:
+                    del self._unseen[next(iter(self._unseen))]
+        return values
+
+    def scanned(self, offsets: Sequence[int], values: Sequence[bytes]) -> None:
+        """Look for the pieces of the checkpoints that this assignment has written."""
+        if self._unseen:
+            with self._lock:
+                for offset, value in zip(offsets, values, strict=True):
+                    if is_checkpoint(value):
+                        with contextlib.suppress(RecordError):
+                            self._see_piece(offset, value)
+
+    def write_failed(self) -> None:
+        """Stop waiting for checkpoints. The previous one stays valid."""
+        with self._lock:
+            self._unseen.clear()
+
+    def next_commit(self, now: float) -> TopicPartition | None:
+        """Return the commit to send now, if any."""
+        with self._lock:
+            wanted = self._wanted()
+            if wanted == self._sent and now < self._sent_s + (REFRESH_S if wanted == self._confirmed else REPEAT_S):
+                return None
+            if self._sent != self._confirmed and now < self._sent_s + REPEAT_S:
+                return None  # one commit at a time
+            self._sent, self._sent_s, self._confirmed = wanted, now, None
+            return TopicPartition(*self._partition, *wanted, self.leader_epoch)
+
+    def confirm(self, offset: int, metadata: str) -> None:
+        with self._lock:
+            if (offset, metadata) == self._sent:
+                self._confirmed, self.committed = self._sent, offset
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a flush or a commit is outstanding."""
+        with self._lock:
+            return bool(self._flushing) or self._confirmed != self._wanted()
+
+    def is_released(self, now: float) -> bool:
+        """Return whether the last progress has been saved, or has taken too long."""
+        with self._lock:
+            is_saved = not (self._flushing or self._unseen) and self._confirmed == self._wanted()
+            return now >= self._release_s or (is_saved and self._release_s < math.inf)
+
+    def _first_flushing(self) -> tuple[int, Progress] | None:
+        with self._lock:
+            return next(iter(self._flushing), None)
+
+    def _see_piece(self, offset: int, value: bytes) -> None:
+        piece = decode_piece(value)
+        if (unseen := self._unseen.get(piece.id)) is not None:
+            unseen.offsets.setdefault(piece.number, offset)
+            if len(unseen.offsets) == piece.total:
+                self._pointer = Pointer(piece.id, unseen.position, min(unseen.offsets.values()), offset + 1)
+                for older in list(self._unseen)[: list(self._unseen).index(piece.id) + 1]:
+                    del self._unseen[older]
+
+    def _wanted(self) -> tuple[int, str]:
+        """Only records below the committed offset are deleted, and a checkpoint is stored at or above its position."""
+        pointer = self._pointer
+        return self._offset, pointer.metadata if pointer is not None and pointer.position > self._offset else ""
