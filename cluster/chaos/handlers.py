@@ -15,7 +15,7 @@ from pathlib import Path
 
 from quorate.cluster.chaos.bank import connect, transfer
 from quorate.cluster.chaos.history import Transfer, Work
-from quorate.cluster.chaos.workload import BANK
+from quorate.cluster.chaos.workload import BANK, SPECIAL
 from quorate.executor import Context, Retry, checks, handler
 
 OFTEN = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
@@ -87,6 +87,25 @@ async def chaos_slow(effects: str, work: str, number: int, work_s: float, contex
     """Its check only looks: a second attempt beside the first would leave a second line."""
     await asyncio.sleep(work_s)
     _leave_line(effects, work, number, context)
+
+
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=AT_REST_S), retry=PATIENT)
+def chaos_backlogged(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+    """Leave a line. Running both a record and its copy would leave two."""
+    _leave_line(effects, work, number, context)
+
+
+def has_special_line(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> bool:
+    return has_line(effects, work, number, work_s, context)
+
+
+if os.environ.get(SPECIAL):
+    special_check = checks.callback(has_special_line, settle_s=AT_REST_S)
+
+    @handler(lane="cpu-short", guarantee="exactly-once", check=special_check, retry=PATIENT)
+    def chaos_special(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> None:
+        """Leave a line. Lending a task again while it still runs would leave two."""
+        _append(effects, work, number, work_s, context)
 
 
 transferred = checks.sql(lambda: connect(os.environ[BANK]))

@@ -24,6 +24,8 @@ class Work(enum.Enum):
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
     LIMITED = "limited"  # few of them may run at once in the whole cluster
+    BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
+    SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the other nodes lend these tasks
     ORDERED = "ordered"  # submitted in a transaction of a database
     SCHEDULED = "scheduled"  # submitted by the cluster itself, for one fire time each
     YOURS = "yours"  # the user's own handler
@@ -100,7 +102,8 @@ class History:
     he named; None: there is none. `own_guarantee`: what that handler promises. `fired`: how often the schedule had, by the cluster's
     word; None: it had none. `cancelled`: keys of which the cluster said that they are. `committed`, `rolled_back`: numbers of orders.
     `in_outbox`: from when until when the task of an order stood there, of those that were relayed.
-    `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind. `offset_samples`: oldest first."""
+    `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind. `offset_samples`: oldest first.
+    `released_s`: when the rate limit of the backlog was cleared."""
 
     accepted: Sequence[Accepted]
     effects: Sequence[Effect]
@@ -125,3 +128,4 @@ class History:
     limit: int = 0
     leaks: Sequence[str] = ()
     offset_samples: Sequence[OffsetSample] = ()
+    released_s: float = 0.0

@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import NamedTuple
 
 from quorate.cluster.chaos.history import Accepted, Effect, History, Struck, Transfer, Work
@@ -124,9 +125,18 @@ def find_repeated_at_most_once(history: History) -> list[Breach]:
 
 def find_doubled_slow(history: History) -> list[Breach]:
     """Their check keeps no second effect out: only the cluster does, which never lets two attempts run at once."""
-    runs = Counter(effect.key for effect in history.effects if effect.work is Work.SLOW)
+    return _doubled(history, Work.SLOW)
+
+
+def find_doubled_moved(history: History) -> list[Breach]:
+    """Find tasks that took effect twice after being rescanned, copied forward or lent."""
+    return _doubled(history, Work.BACKLOGGED) + _doubled(history, Work.SPECIAL)
+
+
+def _doubled(history: History, work: Work) -> list[Breach]:
+    runs = Counter(effect.key for effect in history.effects if effect.work is work)
     return [
-        Breach(what=f"slow exactly-once task {key} took effect {count} times", keys=(key,))
+        Breach(what=f"{work.value} exactly-once task {key} took effect {count} times", keys=(key,))
         for key, count in runs.items()
         if count > 1
     ]
@@ -280,6 +290,9 @@ PROMISES: dict[str, Invariant] = {
     "exactly-once tasks whose check only looks have one effect": Invariant(
         "Slow exactly-once tasks with an observing check take effect once", find_doubled_slow
     ),
+    "backlogged and lent exactly-once tasks have one effect": Invariant(
+        "Backlogged and lent exactly-once tasks take effect once", find_doubled_moved
+    ),
     "at-most-once tasks never run twice": Invariant("At-most-once tasks never run twice", find_repeated_at_most_once),
     "a unique value is one task": Invariant(
         "All submits with the same unique value create one task", find_split_unique_values
@@ -319,16 +332,22 @@ def recoveries(history: History) -> list[float]:
 
     Those that have not run at all are the matter of the judges."""
     first_run = first_runs(history)
-    waits: list[float] = []
-    for fault in history.faults:
-        before = (one.key for one in history.accepted if one.accepted_s + one.delay_s <= fault.ended_s)
-        waits.append(max((first_run.get(key, 0.0) - fault.ended_s for key in before), default=0.0))
-    return [max(0.0, wait_s) for wait_s in waits]
+    tasks = sorted((one.accepted_s + one.delay_s, first_run.get(one.key, 0.0)) for one in history.accepted)
+    latest = list(accumulate((run_s for _, run_s in tasks), max, initial=0.0))
+    return [max(0.0, latest[bisect_right(tasks, (one.ended_s, math.inf))] - one.ended_s) for one in history.faults]
 
 
 def first_runs(history: History) -> dict[int, float]:
-    """When each task first had its effect, by its key. Not of slow ones, which have it after seconds of work."""
-    return _first_moments([*(one for one in history.effects if one.work is not Work.SLOW), *history.transfers])
+    """Return the time of each task's first effect by key, except for slow and backlogged tasks, which are meant to be late."""
+    prompt = (one for one in history.effects if one.work not in (Work.SLOW, Work.BACKLOGGED))
+    return _first_moments([*prompt, *history.transfers])
+
+
+def released_backlog(history: History) -> int:
+    """Return how many backlogged tasks were still waiting when their rate limit was cleared."""
+    ran = {one.key for one in history.effects if one.at_s < history.released_s}
+    waiting = (one for one in history.accepted if one.work is Work.BACKLOGGED and one.key not in ran)
+    return sum(one.accepted_s < history.released_s for one in waiting)
 
 
 def _first_moments(marks: Iterable[Effect | Transfer]) -> dict[int, float]:

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-CALM_S = (0.5, 6.0)  # at most, what Kafka needs to give up a member that is silent
+CALM_S = (0.5, 6.0)  # often shorter than a takeover
 FIRST_AFTER_S = 1.0
 RESTART_S = 15.0  # about what one node takes to let its slow tasks end, and to start again
 

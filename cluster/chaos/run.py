@@ -30,10 +30,19 @@ from quorate.cluster.chaos.orders import Orders
 from quorate.cluster.chaos.own_parts import DEFAULTS, environment_of
 from quorate.cluster.chaos.plan import Planned, Target, plan_faults
 from quorate.cluster.chaos.site import Site
-from quorate.cluster.chaos.standing import end_schedule, set_up
+from quorate.cluster.chaos.standing import end_schedule, release_backlog, set_up
 from quorate.cluster.chaos.submitter import Submitter
 from quorate.cluster.chaos.witness import Witness
-from quorate.cluster.chaos.workload import BANK, HANDLERS, LIMIT, draw_task, read_effects
+from quorate.cluster.chaos.workload import (
+    BACKLOG_TASKS,
+    BANK,
+    HANDLERS,
+    LIMIT,
+    SPECIAL,
+    backlog_task,
+    draw_task,
+    read_effects,
+)
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError, Unavailable
@@ -46,6 +55,7 @@ BOUND_S = 60.0  # and for all tasks to end
 CALM_S = 2.0  # of work in a whole cluster, at the end
 LOOK_S = 0.5
 ASKED_S = 10.0
+EXTRA_WORKERS = 2  # of the first node, which therefore borrows tasks from the others
 EXPLAINED_MAX = 5
 PREFIX = "quorate"
 OURS = "QUORATE_"  # settings of another cluster, which this one must not hear of
@@ -136,6 +146,7 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
             ended.callback(offsets.stop)
         submitter = Submitter(site.addresses, draw, folder / "submits.jsonl")
         started_s = time.time()
+        submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, BACKLOG_TASKS + 1)})
         submitter.start()
         ended.callback(submitter.stop, 0.0)
         faults = _strike(order, site, submitter, tell)
@@ -156,18 +167,24 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
     kafka = [brokers.addresses_of(way) for way in ways]
     modules = [HANDLERS, *([order.module] if order.module else [])]
     machines = Machines(folder / "machines", [f"node{number + 1}" for number in range(order.nodes)])
+    workers, special = order.settings.workers or 1, f"node{order.nodes}"
     cluster = LocalCluster(
         folder,
         order.nodes,
         modules,
         kafka=brokers.bootstrap,
         prefix=PREFIX,
-        workers=order.settings.workers or 1,
+        workers=workers,
+        workers_by_node=[workers + EXTRA_WORKERS, *[workers] * (order.nodes - 1)],
         guarantee=order.settings.guarantee,
         result_ttl_s=order.settings.result_ttl_s,
         peer_host=PROXY_HOST,
         kafka_by_node=[",".join(addresses) for addresses in kafka],
-        environment=lambda name: {**machines.environment(name), **environment_of(order.settings)},
+        environment=lambda name: {
+            **machines.environment(name),
+            **environment_of(order.settings),
+            SPECIAL: "1" if name == special else "",
+        },
     )
     nodes = cluster.plan()["nodes"]
     peers = {node["name"]: node["peer"] for node in nodes}
@@ -276,6 +293,9 @@ def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects:
     tell("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + BOUND_S
     missing = site.await_whole(time.monotonic() + WHOLE_S)
+    released_s = time.time()
+    with Client(site.addresses, timeout_s=ASKED_S) as client:
+        release_backlog(client, deadline)
     time.sleep(min(CALM_S, max(0.0, deadline - time.monotonic())))
     is_taking_tasks = submitter.stop(max(0.0, deadline - time.monotonic()))
     if submitter.is_yours_refused:
@@ -304,6 +324,7 @@ def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects:
         rolled_back=site.orders.rolled_back,
         in_outbox=site.orders.in_outbox(),
         limit=LIMIT,
+        released_s=released_s,
         leaks=grown(site.processes()),
     )
 

@@ -1,4 +1,4 @@
-"""What stands in the cluster of a run beside its submits: a schedule that fires each second, and a limit over all nodes (shell)."""
+"""The schedule and the cluster-wide limits of a chaos run (shell)."""
 
 from __future__ import annotations
 
@@ -7,17 +7,28 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.cluster.chaos.history import Work
-from quorate.cluster.chaos.workload import LIMIT, read_effects
+from quorate.cluster.chaos.workload import BACKLOG_PER_MINUTE, LIMIT, read_effects
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
 
 SCHEDULE = "chaos"
+BACKLOG_LIMIT = "rate:chaos_backlogged"
 LOOK_S = 0.5
 
 
 def set_up(client: Client, effects: Path) -> None:
     client.set_limit("total:chaos_limited", LIMIT)
+    client.set_limit(BACKLOG_LIMIT, BACKLOG_PER_MINUTE)
     client.schedules.add(SCHEDULE, "chaos_tick", [str(effects)], every_s=1, time_argument="fire_time", misfire="all")
+
+
+def release_backlog(client: Client, deadline: float) -> None:
+    """Clear the rate limit. If that fails until the deadline, the checkers report the backlog as unfinished."""
+    while time.monotonic() < deadline:
+        with suppress(QuorateError):
+            client.clear_limit(BACKLOG_LIMIT)
+            return
+        time.sleep(LOOK_S)
 
 
 def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:

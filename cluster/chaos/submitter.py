@@ -8,11 +8,12 @@ from __future__ import annotations
 import json
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
+from typing import TextIO
 
 from quorate.cluster.chaos.history import Accepted, Work
 from quorate.cluster.chaos.judges import has_never_run
@@ -24,6 +25,9 @@ RATE_S = 60.0  # tasks a second: about a tenth of what two busy cores carry
 ATTEMPT_S = 5.0
 AGAIN_S = 0.1
 CANCELS_AT_ONCE = 4
+BACKLOG_S = 60.0
+# Legitimate refusals, after which the task is skipped: the backlog is full, or the only node with the handler is down.
+SKIPPED = {(Work.BACKLOGGED, "resource-exhausted"), (Work.SPECIAL, "unknown-handler")}
 
 
 class Submitter:
@@ -38,6 +42,20 @@ class Submitter:
         self._stopping, self._giving_up = threading.Event(), threading.Event()
         self._cancels = ThreadPoolExecutor(CANCELS_AT_ONCE, "chaos-cancels")  # they take longer than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
+
+    def submit_backlog(self, tasks: Mapping[int, NewTask]) -> None:
+        """Submit these tasks, given by number, in one call before `start`. Raises `QuorateError`."""
+        asked_s = time.time()
+        answers = self._client.submit_tasks(list(tasks.values()), timeout_s=BACKLOG_S)
+        work, now_s = Work.BACKLOGGED, time.time()
+        with self._file.open("a", encoding="utf-8") as file:
+            for number, answer in zip(tasks, answers, strict=True):
+                if answer.error is None:
+                    self._record(
+                        Accepted(number=number, work=work, key=answer.key, asked_s=asked_s, accepted_s=now_s), file
+                    )
+                elif (work, answer.code) not in SKIPPED:
+                    raise Unavailable(f"the backlog could not be submitted: {answer.error}")
 
     def start(self) -> None:
         self._thread.start()
@@ -68,15 +86,18 @@ class Submitter:
                     self.refused = f"submit {number} of {task.handler!r} was refused: {error}"
                     return
                 if accepted is None:
-                    return
+                    continue
                 if work is Work.CANCELLED:
                     self._cancels.submit(self._cancel, accepted.key)
-                file.write(json.dumps(asdict(accepted) | {"work": work.value}) + "\n")
-                file.flush()
-                self.accepted.append(accepted)
+                self._record(accepted, file)
+
+    def _record(self, accepted: Accepted, file: TextIO) -> None:
+        file.write(json.dumps(asdict(accepted) | {"work": accepted.work.value}) + "\n")
+        file.flush()
+        self.accepted.append(accepted)
 
     def _submit(self, number: int, work: Work, task: NewTask) -> Accepted | None:
-        """None: it was given up. Raises what is no matter of time."""
+        """Repeat a submit until it is answered. Return None if it is skipped or the run ends. Raises `Refused`."""
         asked_s = time.time()
         while not self._giving_up.is_set():
             answer = self._ask(task)
@@ -90,6 +111,8 @@ class Submitter:
                     delay_s=task.delay_s,
                     unique=task.unique,
                 )
+            if (work, answer.code) in SKIPPED:
+                return None
             if answer.code not in ("unavailable", "resource-exhausted"):
                 raise Refused(answer.error)
             task = replace(task, key=answer.key or task.key)

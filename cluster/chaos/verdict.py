@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.cluster.chaos.history import History
-from quorate.cluster.chaos.judges import Breach, judge, lost_with_brokers, recoveries, title_of
+from quorate.cluster.chaos.judges import Breach, judge, lost_with_brokers, recoveries, released_backlog, title_of
 from quorate.cluster.chaos.run import Order
 
 BREACHES_SHOWN = 5
@@ -48,6 +48,7 @@ class Verdict:
             "tasks": dict(Counter(state.value for state in self.history.states.values())),
             "lost_with_brokers": lost_with_brokers(self.history),
             "offset_samples": len(self.history.offset_samples),
+            "released_backlog": released_backlog(self.history),
             "recovery_p50_s": round(statistics.median(waits), 3) if waits else None,
             "recovery_longest_s": round(max(waits), 3) if waits else None,
             "broken": {
@@ -72,6 +73,8 @@ class Verdict:
             parts = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
             lines.append(f"{name}: {sum(counts.values())} ({parts})")
         lines += [f"maintenance during {count} of the faults: {what}" for what, count in values["maintenance"].items()]
+        if values["released_backlog"]:
+            lines.append(f"backlog: {values['released_backlog']} rate-limited tasks waited until the faults were over")
         if values["lost_with_brokers"]:
             lines.append(
                 f"{values['lost_with_brokers']} tasks were lost in a broker failover, which `--acks 1` allows; "

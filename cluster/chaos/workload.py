@@ -16,6 +16,7 @@ from quorate.executor import encode_arguments
 
 HANDLERS = "quorate.cluster.chaos.handlers"  # by name: who imports them has them
 BANK = "QUORATE_CHAOS_BANK"  # in the environment of the nodes: the address of the accounts
+SPECIAL = "QUORATE_CHAOS_SPECIAL"  # set in the environment of the one node that has the handler `chaos_special`
 SHARES = {
     Work.AT_LEAST_ONCE: 40,
     Work.EXACTLY_ONCE: 25,
@@ -25,11 +26,16 @@ SHARES = {
     Work.DELAYED: 10,
     Work.CANCELLED: 3,
     Work.LIMITED: 5,
+    Work.BACKLOGGED: 4,  # slightly more than its rate limit allows
+    Work.SPECIAL: 8,
     Work.YOURS: 20,  # only when there is one
 }
 DELAY_S = (0.5, 5.0)
 CANCEL_S = 3.0  # so long a task waits that is cancelled at once
 LIMIT, LIMITED_S = 2, 0.1  # so many at once, for so long each
+BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
+# Some special tasks are too large to travel with a loan. They also fill the log, so the backlog gets copied forward.
+LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
 SUBMITS_PER_VALUE = 3  # on the average
 SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # what a task works, and how many work for long
 SLOW_S = (10.0, 20.0)  # others take over the tasks of a silent node after 11 s and more
@@ -51,6 +57,12 @@ def draw_task(seed: int, number: int, effects: Path, own_handler: str = "") -> t
         case Work.SLOW:
             slow = (str(effects), work.value, number, round(rng.uniform(*SLOW_S), 3))
             return work, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))
+        case Work.BACKLOGGED:
+            return work, backlog_task(number, effects)
+        case Work.SPECIAL:
+            special = (str(effects), work.value, number, work_s)
+            padding = {"padding": bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)}
+            return work, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
         case Work.LIMITED:
             limited = (str(effects), work.value, number, LIMITED_S)
             return work, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))
@@ -63,6 +75,12 @@ def draw_task(seed: int, number: int, effects: Path, own_handler: str = "") -> t
         )
     delay_s = {Work.DELAYED: round(rng.uniform(*DELAY_S), 3), Work.CANCELLED: CANCEL_S}.get(work, 0.0)
     return work, NewTask(handler=name, arguments=arguments, delay_s=delay_s)
+
+
+def backlog_task(number: int, effects: Path) -> NewTask:
+    """Return a task of the rate-limited handler."""
+    arguments = (str(effects), Work.BACKLOGGED.value, number, 0.0)
+    return NewTask(handler="chaos_backlogged", arguments=encode_arguments(arguments, {}))
 
 
 def read_effects(path: Path) -> list[Effect]:

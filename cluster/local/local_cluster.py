@@ -73,6 +73,7 @@ class LocalCluster:
         peer_host: Host at which the nodes reach each other, for use with a proxy that forwards to the same ports on
             loopback.
         kafka_by_node: A separate Kafka address for each node, in node order, for use with a proxy.
+        workers_by_node: A separate number of worker processes for each node, in node order, instead of `workers`.
         environment: A function that takes a node's name and returns additional environment variables for that node.
         take_over_topics: The node setting of the same name. It applies to this start only and is not saved.
     """
@@ -93,6 +94,7 @@ class LocalCluster:
         voters: int = 0,
         peer_host: str = HOST,
         kafka_by_node: Sequence[str] = (),
+        workers_by_node: Sequence[int] = (),
         environment: Callable[[str], Mapping[str, str]] = lambda _: {},
         take_over_topics: str = "",
     ) -> None:
@@ -109,6 +111,7 @@ class LocalCluster:
             "voters": voters,
         }
         self._has_web, self._peer_host, self._kafka_by_node = web, peer_host, kafka_by_node
+        self._workers_by_node = workers_by_node
         self._environment, self._take_over_topics = environment, take_over_topics
         self._children: list[subprocess.Popen[bytes]] = []
 
@@ -360,6 +363,7 @@ class LocalCluster:
                     "api": f"{HOST}:{ports[2 * number + 1]}",
                     "web": f"http://{HOST}:{ports[2 * count + number]}" if self._has_web else None,
                     "kafka": self._kafka_by_node[number] if self._kafka_by_node else None,
+                    "workers": self._workers_by_node[number] if self._workers_by_node else None,
                     "data_dir": str(self.directory / f"node{number + 1}"),
                 }
                 for number in range(count)

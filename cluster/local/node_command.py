@@ -22,7 +22,7 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "--api": node["api"],
         "--prefix": state["prefix"],
         "--name": node["name"],
-        "--workers": str(state["workers"]),
+        "--workers": str(node.get("workers") or state["workers"]),
         "--guarantee": state["guarantee"],
         "--result-ttl-s": str(state["result_ttl_s"]),
     }

@@ -53,6 +53,8 @@ def test_a_short_run_keeps_every_promise_and_leaves_its_story(kafka_parts: None,
     assert (verdict["kept"], verdict["broken"], sum(verdict["faults"].values())) == (True, {}, 2)
     assert verdict["maintenance"] == {"a member is removed and added again": 1}
     assert verdict["offset_samples"] > 0
+    assert verdict["released_backlog"] > 2000
+    assert verdict["submits"]["special"] > 0
     assert "because the test uses its own cluster: log" in ended.stderr
     submits = [json.loads(line) for line in (story / "submits.jsonl").read_text().splitlines()]
     odd = sum(one["work"] == "yours" and one["number"] % 2 for one in submits)

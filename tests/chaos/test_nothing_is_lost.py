@@ -19,7 +19,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import dead_topic, task_topic, task_topics
+from quorate.cluster.values.topics import dead_topic, tasks_topic
 from quorate.cluster.values.views import NodeView
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(180)]
@@ -139,7 +139,7 @@ def test_the_leader_is_killed_under_load_and_nothing_is_lost(
     more = [handle.key for handle in client.submit_many("note", [(str(effects),)] * 100)]
     client.wait(keys + more, timeout_s=90)
     cluster.start_node(killed.name)
-    stored = read_record_keys(kafka, task_topics(topic_prefix), timeout_s=30)
+    stored = read_record_keys(kafka, [tasks_topic(topic_prefix)], timeout_s=30)
     executed = [status.key for status in client.statuses(keys + more) if status.state is TaskState.DONE]
     verdict = judge(submitted=stored, executed=executed, effects=lines(effects))
     assert set(keys + more) <= set(stored)
@@ -201,7 +201,7 @@ def test_a_record_that_is_no_task_goes_to_dead_and_other_work_goes_on(
 ) -> None:
     _, client = start_cluster(kafka)
     producer = TaskProducer(kafka, acks="all", name="test")
-    topic = task_topic(topic_prefix, "cpu-short", "normal")
+    topic = tasks_topic(topic_prefix)
     assert producer.produce_many([(topic, b"stranger", b"no envelope")], timeout_s=20) == [None]
     producer.stop()
     client.submit("note", str(tmp_path / "effects")).wait(timeout_s=30)

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
+from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
+from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import group_consumer
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.records import Span
+from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 
 pytestmark = pytest.mark.integration
 
@@ -23,17 +29,40 @@ def fill(kafka: str, topic: str, records: int) -> None:
     assert producer.flush(20) == 0
 
 
+def commit(kafka: str, group: str, topic: str, offset: int, metadata: str = "") -> None:
+    with closing(silent_client(KafkaAccess.of(kafka), group)) as client:
+        committed_of(client, [TopicPartition(topic, 0)], 20.0)  # waits for the coordinator
+        client.commit(offsets=[TopicPartition(topic, 0, offset, metadata)], asynchronous=False)
+
+
+def test_a_legacy_topic_starts_at_its_old_offset_until_the_task_group_has_one(kafka: str, topic_prefix: str) -> None:
+    tasks = tasks_topic(topic_prefix)
+    never, old, both = legacy_topics(topic_prefix)[:3]
+    for topic in (tasks, never, old, both):
+        fill(kafka, topic, 10)
+    for group, topic, offset in ((tasks, tasks, 1), (old, old, 4), (both, both, 4), (tasks, both, 7)):
+        commit(kafka, group, topic, offset)
+
+    spans = open_spans(kafka, topic_prefix, 20.0)
+
+    assert len(spans) == 4 * PARTITIONS
+    assert {topic: span for (topic, _), span in spans.items() if span.stop} == {
+        tasks: Span(1, 10),
+        never: Span(0, 10),
+        old: Span(4, 10),
+        both: Span(7, 10),
+    }
+
+
 def test_what_was_never_committed_and_what_was_not_yet_is_backlog(kafka: str, topic_prefix: str) -> None:
     # Given ten records each, four of the second topic's committed
     never, some = f"{topic_prefix}.never", f"{topic_prefix}.some"
     for topic in (never, some):
         fill(kafka, topic, 10)
-    consumer = group_consumer(kafka, group=some, name="test")
-    consumer.commit(offsets=[TopicPartition(some, 0, 4)], asynchronous=False)
-    consumer.close()
+    commit(kafka, topic_prefix, some, 4)
 
     # When the backlog is read
-    reader = LagReader(kafka, {never: [never], some: [some]})
+    reader = LagReader(kafka, topic_prefix, [never, some])
     lags = reader.read(20.0)
     reader.close()
 
@@ -46,14 +75,14 @@ def test_a_broker_that_has_just_started_is_asked_without_harm(broker: DevBroker,
     topics = [f"{topic_prefix}.{number}" for number in range(6)]
     for topic in topics:
         fill(broker.bootstrap, topic, 1)
-    reader = LagReader(broker.bootstrap, {topic: [topic] for topic in topics})
+    reader = LagReader(broker.bootstrap, topic_prefix, topics)
     assert reader.read(20.0) == dict.fromkeys(topics, 1)
     reader.close()
 
 
 def test_it_goes_on_when_the_broker_has_started_again(broker: DevBroker, topic_prefix: str) -> None:
     fill(broker.bootstrap, topic_prefix, 3)
-    reader = LagReader(broker.bootstrap, {topic_prefix: [topic_prefix]})
+    reader = LagReader(broker.bootstrap, topic_prefix, [topic_prefix])
     assert reader.read(20.0) == {topic_prefix: 3}
     broker.restart()
     assert reader.read(20.0) == {topic_prefix: 3}

@@ -18,11 +18,11 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.access.access_check import connect, require_rights
-from quorate.cluster.kafka.eviction import evict
+from quorate.cluster.kafka.queries.group_offsets import silent_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, repair_topics
-from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
@@ -92,26 +92,10 @@ def test_every_client_of_a_node_logs_in(secured: SecuredKafka, login: str) -> No
     # Then
     assert read_record_keys(reached, [topic], timeout_s=WITHIN_S) == [1]
     assert sum(TopicEnds(reached, [topic]).read(WITHIN_S).values()) == 1
-    lag = LagReader(reached, {topic: [topic]})
+    lag = LagReader(reached, topic, [topic])
     assert lag.read(WITHIN_S) == {topic: 1}
     lag.close()
     delete_below(reached, {(topic, number): 0 for number in range(6)})
-
-
-@pytest.mark.parametrize("login", LOGINS)
-def test_members_of_a_dead_node_leave_their_group_by_the_word_of_others(secured: SecuredKafka, login: str) -> None:
-    reached, topic = access(LOGINS[login](secured)), f"left.{login}"
-    ensure_topics(reached, [topic])
-    member = group_consumer(reached, group=topic, name="dead")
-    member.subscribe([topic])
-    deadline = time.monotonic() + WITHIN_S
-    while not member.assignment():
-        assert time.monotonic() < deadline
-        member.poll(0.1)
-    assert evict(reached, [topic], "other") == 0
-    assert evict(reached, [topic], "dead") == 1
-    assert evict(reached, [topic], "dead") == 0
-    member.close()
 
 
 def test_a_node_may_log_in_with_a_token(secured: SecuredKafka) -> None:
@@ -119,10 +103,10 @@ def test_a_node_may_log_in_with_a_token(secured: SecuredKafka) -> None:
         reached = access(secured.token(url))
         ensure_topics(reached, ["token"])
         assert sum(TopicEnds(reached, ["token"]).read(WITHIN_S).values()) == 0
-        consumer = group_consumer(reached, group="token", name="test")
+        consumer = silent_client(reached, "token")
         consumer.commit(offsets=[TopicPartition("token", 0, 4)], asynchronous=False)
         consumer.close()
-        lag = LagReader(reached, {"token": ["token"]})
+        lag = LagReader(reached, "token", ["token"])
         lag.read(WITHIN_S)
         lag.close()
         assert lag.committed == {("token", 0): 4}
@@ -209,7 +193,7 @@ def test_a_right_that_is_missing_is_named_with_what_to_do(secured: SecuredKafka)
         SettingsError, match=f"does not let the user '{GUEST}' read 1 groups, for example guests: add an ACL"
     ):
         require_rights(guest, ["guests"], ["guests"])
-    lag = LagReader(guest, {"others": ["guests"]})
+    lag = LagReader(guest, "others", ["guests"])
     with pytest.raises(Unavailable, match="the backlog cannot be read from Kafka"):
         lag.read(WITHIN_S)
     lag.close()

@@ -53,7 +53,7 @@ def test_topics_get_three_copies_though_one_broker_was_up_first(trio: Trio, topi
     later.start()
     ensure_topics(trio.address, all_topics(topic_prefix))
     later.join()
-    assert {one.copies for one in survey(trio.address, all_topics(topic_prefix), nodes=3)} == {3}
+    assert {one.copies for one in survey(trio.address, topic_prefix, nodes=3)} == {3}
 
 
 def test_no_task_is_lost_with_a_broker(

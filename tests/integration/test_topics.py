@@ -16,15 +16,18 @@ from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.queries.group_offsets import silent_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_settings import OF_TASKS, SEGMENT_BYTES
-from quorate.cluster.kafka.writing.producer import TaskProducer, group_consumer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import all_topics, dead_topic, owner_topic, task_topic
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.topics import all_topics, dead_topic, owner_topic, tasks_topic
 from tests.integration.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
@@ -39,7 +42,7 @@ def settings_of(kafka: str, topic: str) -> dict[str, str]:
 
 def test_a_topic_that_would_delete_what_waits_is_repaired(kafka: str, topic_prefix: str) -> None:
     # Given topics of somebody else
-    made = [task_topic(topic_prefix, "cpu-short", "normal"), dead_topic(topic_prefix)]
+    made = [tasks_topic(topic_prefix), dead_topic(topic_prefix)]
     sized = {"retention.bytes": "1000000", "retention.ms": "60000", "cleanup.policy": "compact"}
     admin = AdminClient({"bootstrap.servers": kafka})
     for future in admin.create_topics([NewTopic(name, 1, 1, config=sized) for name in made]).values():
@@ -77,7 +80,7 @@ def run_topics(kafka: str, prefix: str, how: str) -> str:
 
 def test_the_printed_commands_make_topics_as_needed(kafka: str, topic_prefix: str) -> None:
     # Given one topic of somebody else, and no other
-    lane = task_topic(topic_prefix, "cpu-short", "normal")
+    lane = tasks_topic(topic_prefix)
     admin = AdminClient({"bootstrap.servers": kafka})
     sized = {"retention.ms": "60000", "segment.bytes": str(SEGMENT_BYTES)}
     admin.create_topics([NewTopic(lane, 2, 1, config=sized)])[lane].result(20)
@@ -140,39 +143,36 @@ def test_where_brokers_make_topics_by_themselves_none_comes_from_asking(
         broker.stop()
 
 
-@pytest.mark.slow  # the library looks for new partitions every 30 s
-def test_a_cluster_that_has_grown_gets_partitions_which_its_nodes_read(kafka: str, topic_prefix: str) -> None:
-    # Given a reader of the topic as three nodes made it
-    topic = task_topic(topic_prefix, "cpu-short", "normal")
-    ensure_topics(kafka, [topic], nodes=3)
-    reader = group_consumer(kafka, group=topic, name="test")
-    reader.subscribe([topic])
-    deadline = time.monotonic() + 60
-    while len(reader.assignment()) != 6:
-        reader.poll(0.1)
-        assert time.monotonic() < deadline
-    # When there are seven, and each tells Kafka
+def test_the_task_topic_gets_two_partitions_per_voter_and_legacy_topics_count_only_if_they_exist(
+    kafka: str, topic_prefix: str
+) -> None:
+    topic, legacy = tasks_topic(topic_prefix), legacy_topics(topic_prefix)[0]
+    ensure_topics(kafka, [topic, legacy], nodes=3)
+
+    def partitions() -> dict[str, int]:
+        shown = json.loads(run_topics(kafka, topic_prefix, "--json"))
+        return {one["topic"]: one["partitions"] for one in shown if not one["is_missing"]}
+
+    until(lambda: partitions() == {topic: 6, legacy: 6}, "the broker has both topics")
     for _ in range(2):
         add_partitions(kafka, [topic], nodes=7)
-    # Then
-    while len(reader.assignment()) != 24:
-        reader.poll(0.1)
-        assert time.monotonic() < deadline
-    reader.close()
+    until(lambda: partitions() == {topic: 24, legacy: 6}, "the task topic has grown")
+    commands = run_topics(kafka, topic_prefix, "--commands")
+    assert [name for name in legacy_topics(topic_prefix) if name in commands] == []
 
 
 def test_what_a_group_has_committed_can_be_deleted_and_the_group_goes_on(kafka: str, topic_prefix: str) -> None:
     # Given
-    topic = task_topic(topic_prefix, "cpu-short", "low")
+    topic = tasks_topic(topic_prefix)
     ensure_topics(kafka, [topic])
     producer = TaskProducer(kafka, acks="all", name="test")
     assert set(producer.produce_many([(topic, b"same key", b"x")] * 100, timeout_s=20)) == {None}
     ends = {place: end for place, end in TopicEnds(kafka, [topic]).read(10).items() if end}
     [(place, end)] = ends.items()
-    member = group_consumer(kafka, group=topic, name="test")
+    member = silent_client(KafkaAccess.of(kafka), topic)
     member.commit(offsets=[TopicPartition(*place, 40)], asynchronous=False)
     member.close()
-    lag = LagReader(kafka, {topic: [topic]})
+    lag = LagReader(kafka, topic, [topic])
     assert lag.read()[topic] == end - 40
     # When
     deleter, begins, deadline = RecordDeleter(kafka), TopicEnds(kafka, [topic]), time.monotonic() + 20

@@ -8,17 +8,24 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import psutil
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.kafka.topics.topic_admin import delete_below
+from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
+from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
+from quorate.cluster.node.topics.topics_owner import RUNNING_S
+from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.topics import all_topics, owner_topic, results_topic
 from quorate.cluster.values.views import DeadFilter
@@ -66,6 +73,41 @@ def refusal_of(cluster: LocalCluster) -> str:
     finally:
         cluster.down()
     return str(refused.value)
+
+
+def test_each_running_node_counts_until_it_stops(kafka: str, topic_prefix: str) -> None:
+    topic, failures = owner_topic(topic_prefix), []
+    ensure_topics(kafka, [topic])
+    assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
+    first, second = (Heartbeat(kafka, topic_prefix, node, failures.append) for node in ("first", "second"))
+    with closing(silent_client(KafkaAccess.of(kafka), topic)) as client:
+
+        def listed() -> int:
+            return len((committed_of(client, [TopicPartition(topic, 0)], WITHIN_S)[0].metadata or "").split())
+
+        try:
+            first.start()
+            second.start()
+            eventually(lambda: listed() == 2, "both nodes are listed")
+            first.stop()
+            assert has_heartbeat(kafka, topic_prefix, RUNNING_S)
+            eventually(lambda: listed() == 1, "the stopped node is gone")
+        finally:
+            first.stop()
+            second.stop()
+        eventually(lambda: listed() == 0, "the last node has removed itself")
+    assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
+    assert failures == []
+
+
+def test_a_node_of_an_earlier_version_counts_as_a_group_member(kafka: str, topic_prefix: str) -> None:
+    topic, owner = legacy_topics(topic_prefix)[0], TopicOwner(kafka, topic_prefix)
+    ensure_topics(kafka, [topic, owner.topic])
+    with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as member:
+        member.subscribe([topic])
+        eventually(lambda: (member.poll(0.1), member.assignment())[1], "the consumer has joined")
+        assert owner.is_in_use(1.0)
+    assert not owner.is_in_use(WITHIN_S)
 
 
 def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_named(

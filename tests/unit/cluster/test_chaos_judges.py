@@ -7,7 +7,16 @@ from dataclasses import replace
 import pytest
 
 from quorate.cluster.chaos.history import Accepted, Effect, History, OffsetSample, Struck, Transfer, Work
-from quorate.cluster.chaos.judges import OFFSETS, OWN, PROMISES, has_never_run, judge, lost_with_brokers, recoveries
+from quorate.cluster.chaos.judges import (
+    OFFSETS,
+    OWN,
+    PROMISES,
+    has_never_run,
+    judge,
+    lost_with_brokers,
+    recoveries,
+    released_backlog,
+)
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
 
@@ -119,6 +128,24 @@ def without(key: int) -> list[Effect]:
             replace(GOOD, effects=[*GOOD.effects, effect(9, Work.SLOW, 23.0)]),
             "exactly-once tasks whose check only looks have one effect",
             "task 9 took effect 2 times",
+        ),
+        *(
+            (
+                replace(GOOD, effects=[*GOOD.effects, effect(40, work), effect(40, work)]),
+                "backlogged and lent exactly-once tasks have one effect",
+                f"{work.value} exactly-once task 40 took effect 2 times",
+            )
+            for work in (Work.BACKLOGGED, Work.SPECIAL)
+        ),
+        *(
+            (
+                replace(
+                    GOOD, accepted=[*GOOD.accepted, accepted(40, work)], states={**GOOD.states, 40: TaskState.DONE}
+                ),
+                "nothing that was accepted is lost",
+                f"task 40 ({work.value})",
+            )
+            for work in (Work.BACKLOGGED, Work.SPECIAL)
         ),
         (
             replace(
@@ -253,6 +280,16 @@ def test_a_recovery_lasts_until_all_that_was_accepted_before_has_run() -> None:
     late = replace(GOOD, effects=[*without(5), effect(5, Work.UNIQUE, 14.05)], faults=[fault])
     assert recoveries(late) == [pytest.approx(4.0)]
     assert recoveries(replace(late, faults=[replace(fault, ended_s=9.5)])) == [0.0]
+
+
+def test_the_backlog_is_counted_at_its_release_and_is_no_part_of_a_recovery() -> None:
+    history = History(
+        accepted=[accepted(key, Work.BACKLOGGED) for key in (1, 2)],
+        effects=[effect(1, Work.BACKLOGGED, 20.0), effect(2, Work.BACKLOGGED, 31.0)],
+        faults=[Struck(kind="kill a node", names=("node1",), began_s=11.0, ended_s=12.0)],
+        released_s=30.0,
+    )
+    assert (released_backlog(history), recoveries(history)) == (1, [0.0])
 
 
 @pytest.mark.parametrize(
