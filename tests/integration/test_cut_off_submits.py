@@ -42,6 +42,7 @@ def test_keys_that_it_cannot_know_are_left_to_other_nodes_and_nobody_waits_beyon
             max_backlog_s=lambda: 1e9,
             directory=lambda: EMPTY_DIRECTORY,
             rules=lambda: NO_RULES,
+            writes_task_log=lambda: True,
         )
         # When tasks come with keys that others handed out, and without any
         began = time.monotonic()

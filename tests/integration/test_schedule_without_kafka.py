@@ -34,6 +34,7 @@ def test_many_firings_that_wait_are_one_line_in_the_log(ground, caplog):  # noqa
             max_backlog_s=lambda: 1e9,
             directory=lambda: EMPTY_DIRECTORY,
             rules=lambda: NO_RULES,
+            writes_task_log=lambda: True,
         )
         scheduler = Scheduler(
             keys.leader(), ground.table, threading.Event(), keys, submits, producer, failed=failures.append

@@ -63,14 +63,17 @@ class LagReader:
 
 
 class TopicEnds:
-    """Where the partitions of some topics end now: what was acknowledged before the question stands below. Thread-safe. It lives as long as
-    its process."""
+    """Where the partitions of some topics end now: what was acknowledged before the question stands below. Thread-safe."""
 
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
         self._handle = silent_client(KafkaAccess.of(kafka), "unused")
         self._places: list[Place] = []
         self._places_until = 0.0
+
+    def close(self) -> None:
+        """Call this only when no thread is reading."""
+        self._handle.close()
 
     def read(self, timeout_s: float = 2.0) -> dict[Place, int]:
         """Raises `Unavailable`."""

@@ -80,12 +80,13 @@ class DelayLookup:
             self._reading.release()
 
     def forget(self) -> None:
-        """To be called now and then."""
+        """Drop the cache and close the Kafka clients if there has been no lookup for a while. Call this periodically."""
         if time.monotonic() - self._asked_at > FORGOTTEN_AFTER_S and self._reading.acquire(blocking=False):
             self._index, self._known, self._asked_at = KeyIndex(), OrderedDict(), math.inf
-            if self._reader is not None:
-                self._reader.close()
-                self._reader = None
+            for client in (self._reader, self._ends):
+                if client is not None:
+                    client.close()
+            self._reader = self._ends = None
             self._reading.release()
 
     def _look_for(self, keys: set[int], deadline: float) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.load.admission import LaneBacklog
+from quorate.cluster.engine.load.backlog_counts import LaneBacklog
 from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
 from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
@@ -216,3 +216,22 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
     found = told(TaskState.DONE, runs=runs)
     assert found["failed-before"] == "the task failed 2 times earlier and was retried; last error: OSError: b"
     assert found["unseen-attempt"].startswith("attempt 2 has no recorded outcome")
+
+
+@pytest.mark.parametrize(
+    ("facts", "code", "words"),
+    [
+        ({"total": 2, "dispatched": 2}, "handler-limit", "cluster-wide concurrency limit of 2"),
+        ({"total": 50, "dispatched": 2}, "lane-full", "with 8 other tasks"),
+        ({"rate": 6}, "handler-limit", "rate limit of 6 per minute"),
+        ({"handler_here": TaskPlace(handler_running=1, handler_max=1)}, "handler-limit", "`max_running`"),
+        ({"each_tenant": 3}, "tenant-limit", "limit of 3 per tenant"),
+        ({"longest": REPORT}, "lane-full", "The longest-running task is report 7"),
+    ],
+)
+def test_a_task_that_is_not_dispatched_waits_for_a_limit_or_a_worker(
+    facts: dict[str, object], code: str, words: str
+) -> None:
+    whys = told(TaskState.WAITING, lane="cpu-short", backlog=LaneBacklog(records=9), **facts)  # type: ignore[arg-type]
+    assert list(whys) == [code]
+    assert words in whys[code]

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
-from quorate.cluster.engine.load.admission import LaneLoad
-from quorate.cluster.engine.members.missing_handlers import ParkedSeen
-from quorate.cluster.engine.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, decode_news, encode_news
+from quorate.cluster.engine.load.backlog_counts import LaneLoad
+from quorate.cluster.engine.members.node_news import (
+    COUNTS_BYTES_MAX,
+    KEYS_MAX,
+    PROGRESS_MAX,
+    NodeNews,
+    decode_news,
+    encode_news,
+)
+from quorate.cluster.values.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
 
 pytestmark = pytest.mark.unit
@@ -19,8 +28,14 @@ def test_news_arrive_as_they_were_told() -> None:
         lanes={"cpu-short": LaneLoad(slots=2, mean_s=0.5)},
         in_hand=(2**62, 3),
         handlers=("mail", "pdf"),
-        reads={"cpu-short.high": (0, 2)},
-        parked=ParkedSeen({"gone": 7}, 3),
+        run_s={"pdf": 0.25},
+        index=IndexSummary(
+            counts=(QueueCount("pdf", "big", "cpu-long", 7, 2, 1, 3, 99),),
+            partitions=(0, 2),
+            index_bytes=5,
+            cached_bytes=6,
+        ),
+        delayed=0,
         progress={3: ProgressView(done=1.0, total=None, note="é"), 4: ProgressView(done=1.0, total=2.0, note="")},
     )
     assert decode_news(encode_news(news)) == news
@@ -45,7 +60,8 @@ def test_a_node_with_much_in_hand_tells_of_the_oldest_and_of_the_newest_progress
         b'{"progress": [[1]]}',
         b"\xff",
         b'{"in_hand": ["x"]}',
-        b'{"reads": [1]}',
+        b'{"index": [1]}',
+        b'{"index": [[["h", "", "io-long", 1]], [], 0, 0]}',
         b'{"parked": [3]}',
     ],
 )
@@ -55,3 +71,22 @@ def test_strange_words_are_no_news(strange: bytes) -> None:
 
 def test_a_newer_node_may_tell_more() -> None:
     assert decode_news(b'{"name": "a", "zones": true, "moon": "full"}') == NodeNews(name="a")
+
+
+def test_counts_that_do_not_fit_are_summed_by_lane() -> None:
+    counts = [QueueCount(f"handler{number}", "é" * 100, "io-long", number, 0, 0, 1, 0) for number in range(5000)]
+    sent = encode_news(NodeNews(index=IndexSummary(counts=counts)))
+    assert len(sent) < COUNTS_BYTES_MAX + 2000
+    received = decode_news(sent).index.counts
+    assert (received[0], received[-1].handler, received[-1].lane) == (counts[-1], "", "io-long")
+    assert sum(one.waiting for one in received) == sum(range(5000))
+
+
+def test_the_news_of_a_version_0_2_node_is_understood() -> None:
+    news = decode_news(b'{"name":"a","handlers":["pdf"],"reads":{"cpu-short.high":[0]},"parked":[{"gone":7},3]}')
+    assert (news.name, news.handlers, news.index.partitions) == ("a", ("pdf",), ())
+    assert [(one.handler, one.waiting) for one in news.index.counts] == [("gone", 7)]
+
+
+def test_a_version_0_2_node_finds_no_partition_to_forward_tasks_to() -> None:
+    assert "reads" not in json.loads(encode_news(NodeNews(handlers=("pdf",), index=IndexSummary(partitions=(0,)))))

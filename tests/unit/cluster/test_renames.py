@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from pyroaring import BitMap64
 
 from quorate.cluster.engine.life.retry_record import PROMISED
-from quorate.cluster.engine.members.missing_handlers import ParkedSeen, waiting_for_nobody
 from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
 from quorate.cluster.engine.parked.parked_names import ParkedNames
 from quorate.cluster.engine.parked.renamed_task import renamed
@@ -114,9 +113,3 @@ def test_a_record_counts_once_however_often_it_is_read(read: list[tuple[str, int
     left = [name for offset, name in by_offset.items() if offset >= first and offset not in done]
     for _ in range(2):
         assert names.counts(first, BitMap64(done)) == {name: left.count(name) for name in set(left)}
-
-
-def test_the_cluster_counts_what_all_owners_have_seen_and_says_when_that_is_not_all() -> None:
-    seen = [ParkedSeen({"gone": 2, "here": 5}, 2), ParkedSeen({"gone": 3, "lost": 1}, 3)]
-    assert waiting_for_nobody(seen, {"here"}.__contains__, 6) == ({"gone": 5, "lost": 1}, False)
-    assert waiting_for_nobody([*seen, ParkedSeen(partitions=1)], {"here"}.__contains__, 6)[1]

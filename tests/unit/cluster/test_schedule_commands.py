@@ -75,6 +75,7 @@ class Node:
             max_backlog_s=nothing,
             directory=lambda: EMPTY_DIRECTORY,
             rules=lambda: NO_RULES,
+            writes_task_log=lambda: True,
         )
         self._schedules = Schedules(keys, self.ledger.table, submits)
 
