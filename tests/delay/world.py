@@ -26,8 +26,11 @@ from quorate.cluster.engine.delay.due_heap import DueHeap
 from quorate.cluster.values.delay_tiers import TIERS_S, tier_s
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
 
 LANE, DEAD = "lane", "dead"
+QUEUE = QueueId("handler")
 READ_MAX = 7
 
 
@@ -77,7 +80,7 @@ class World:
         if topic == LANE:
             number = int.from_bytes(key, "big")
             assert self.now_ms >= self.due[number], f"{number} came {self.due[number] - self.now_ms} ms early"
-            assert value == b"%d" % number
+            assert value == header_of(QUEUE) + b"%d" % number
             self.arrivals.append((self.now_ms, number))
         elif topic == DEAD:
             self.dead.append(value)
@@ -106,9 +109,10 @@ class Node:
         heap: DueHeap = DueHeap(tasks_max=world.heap_tasks_max)  # type: ignore[type-arg]
         self.flow = DelayFlow(
             Routes(
-                lane=lambda delayed: LANE,
+                tasks=LANE,
+                queue=lambda delayed: QUEUE,
                 tier=tier_topic,
-                room=lambda topic, wanted: world.rng.randint(0, min(wanted, world.room)),
+                room=lambda queue, wanted: world.rng.randint(0, min(wanted, world.room)),
                 dead=lambda reason, value: (DEAD, reason.encode() + b" " + value),
             ),
             executed=lambda keys: [key in world.executed for key in keys],
@@ -173,7 +177,7 @@ class Node:
         self.begun |= keys
         self.running += run.steps
         for step in run.steps:
-            self.world.append(run.topic, step.key, step.value)
+            self.world.append(LANE, step.key, header_of(run.queue) + step.value)
 
     def end(self) -> None:
         if self.running:

@@ -1,51 +1,51 @@
-"""The thread of the delay tiers with a real broker and a wall clock that is set: what is due is due by it, also when it ends."""
+"""The delayer with a real broker, a real ledger and an adjustable wall clock."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
 import queue
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import TaskProducer, delay_consumer
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import Envelope, decode_key, encode_envelope, encode_key
-from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.records import RawRecords, RecordPlace
-from quorate.cluster.values.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, task_topic
+from quorate.cluster.values.envelope import CLAIMED, Envelope, decode_envelope, decode_key, encode_envelope, encode_key
+from quorate.cluster.values.log_record import decode_logged
+from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
+from quorate.consensus import KeyService
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 WITHIN_S = 30.0
 
 
+def grants(epoch: int = 1, *, is_clean: bool = False, is_leaving: bool = False) -> dict[int, Grant]:
+    return dict.fromkeys(range(PARTITIONS), Grant(epoch, is_clean, is_leaving))
+
+
 class Basin:
-    """Takes what fires, if it has room, and keeps it open."""
+    """Records the tasks that the delayer offers, and leaves them open."""
 
     def __init__(self) -> None:
-        self.room = 1000
         self.records: queue.SimpleQueue[RawRecords] = queue.SimpleQueue()
         self.lost: list[RecordPlace] = []
 
-    def take_fired(self, lane: str, wanted: int, held: int) -> int:
-        return min(wanted, self.room)
-
-    def deliver(self, records: RawRecords) -> None:
+    def offer_due(self, records: RawRecords) -> None:
         self.records.put(records)
 
     def revoked(self, place: RecordPlace) -> None:
         self.lost.append(place)
-
-    def is_running(self, key: int) -> bool:
-        return True
 
 
 class Clock:
@@ -65,26 +65,30 @@ class Ground:
         self.basin, self.clock = Basin(), Clock()
         self.producer = TaskProducer(kafka, acks="all", name="test")
         self.failures: queue.SimpleQueue[BaseException] = queue.SimpleQueue()
-        self.claimed: set[int] = set()
-        self.started: list[Delayer] = []
+        self._ended = contextlib.ExitStack()
+        self._ended.callback(self.producer.stop)
+        folder = self._ended.enter_context(tempfile.TemporaryDirectory())
+        self.keys = self._ended.enter_context(KeyService(free_addresses(1)[0], [], folder))
+        self.keys.reserve(100)
+        self.close = self._ended.close
 
-    def start(self) -> Delayer:
+    def start(self, *, is_clean: bool = False) -> Delayer:
+        """Start a delayer that owns every partition. A handler's name is also its lane."""
         one = Delayer(
-            delay_consumer(self.kafka, group=delay_group(self.prefix), name="test"),
-            self.producer,
             self.kafka,
             self.prefix,
-            inlet=self.basin,
-            barrier=lambda _: True,
+            self.producer,
+            self.keys,
+            self.basin,
+            name="test",
             lane_for=lambda handler, kind: handler,
-            executed=lambda keys: [False] * len(keys),
-            claims=lambda keys: [key if key in self.claimed else None for key in keys],
             flushes=FlushBarrier(None),
             failed=self.failures.put,
             wall_s=self.clock,
         )
         one.start()
-        self.started.append(one)
+        self._ended.callback(one.stop)
+        one.assign(grants(is_clean=is_clean))
         return one
 
     def delay(self, key: int, after_s: float, lane: str = "cpu-short", queue: str = DUE) -> None:
@@ -100,11 +104,25 @@ class Ground:
         (key,) = records.keys
         return decode_key(key)
 
-    def queued(self, lane: str, queue: str) -> list[int]:
-        topic = task_topic(self.prefix, lane, queue)
-        with contextlib.suppress(Unavailable):  # a topic that was just made has no leader yet
-            return read_record_keys(self.kafka, [topic], timeout_s=WITHIN_S)
-        return []
+    def queued(self, lane: str, priority: str, *, is_claimed: bool = False) -> list[int]:
+        """Return the keys in the task topic with this lane and priority that must, or need not, be claimed."""
+        topic, keys = tasks_topic(self.prefix), []
+        settings = {"group.id": "unused", "enable.partition.eof": True, "fetch.wait.max.ms": 10}
+        with contextlib.closing(Consumer({"bootstrap.servers": self.kafka, **settings})) as reader:
+            reader.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in range(PARTITIONS)])
+            ended = set()
+            while len(ended) < PARTITIONS and (message := reader.poll(WITHIN_S)) is not None:
+                if message.error():
+                    ended.add(message.partition())
+                    continue
+                found, value = decode_logged(topic, message.value())
+                if (found.lane, found.priority, CLAIMED in decode_envelope(value).options) == (
+                    lane,
+                    priority,
+                    is_claimed,
+                ):
+                    keys.append(decode_key(message.key()))
+        return keys
 
     def completed(self) -> int:
         """Of the last stretch."""
@@ -127,9 +145,7 @@ class Ground:
 def ground(kafka: str, topic_prefix: str) -> Iterator[Ground]:
     made = Ground(kafka, topic_prefix)
     yield made
-    for one in made.started:
-        one.stop()
-    made.producer.stop()
+    made.close()
     assert made.failures.empty(), repr(made.failures.get())
 
 
@@ -162,7 +178,7 @@ def test_at_its_end_nothing_fires_and_the_next_owner_fires_it_as_what_may_have_b
     first = ground.start()
     ground.delay(1, 0.0)
     assert ground.fired() == 1
-    ground.delay(2, 10.0)
+    ground.delay(2, 6.0)
     ground.await_true(lambda: first.counters["near"] == 1)
     # When
     first.stop()
@@ -171,20 +187,25 @@ def test_at_its_end_nothing_fires_and_the_next_owner_fires_it_as_what_may_have_b
     assert len(ground.basin.lost) == 1
     ground.start()
     again = ground.basin.records.get(timeout=WITHIN_S)
-    assert (again.keys, again.claim_below > 0) == ((encode_key(1),), True)
+    assert (again.keys, again.suspect_below > 0) == ((encode_key(1),), True)
     then = ground.basin.records.get(timeout=WITHIN_S)
-    assert (then.keys, then.claim_below) == ((encode_key(2),), 0)
+    assert (then.keys, then.suspect_below) == ((encode_key(2),), 0)
 
 
-def test_what_is_long_or_queued_again_or_finds_no_room_goes_to_its_lane(ground: Ground) -> None:
-    ground.start()
+def test_long_requeued_and_returned_tasks_go_to_the_task_topic(ground: Ground) -> None:
+    delayer = ground.start()
     ground.delay(1, 0.0, lane="cpu-long")
     ground.delay(2, 0.0, queue="normal")
     ground.await_true(lambda: ground.queued("cpu-long", DUE) == [1])
     ground.await_true(lambda: ground.queued("cpu-short", "normal") == [2])
-    ground.basin.room = 0
-    ground.delay(3, 0.0)
-    ground.await_true(lambda: ground.queued("cpu-short", DUE) == [3])
+    for key, was_dispatched in ((3, False), (4, True)):
+        ground.delay(key, 0.0)
+        offered = ground.basin.records.get(timeout=WITHIN_S)
+        assert (offered.place.source, offered.place.queue.priority) == (Source.TIER, DUE)
+        delayer.give_back(offered.place, offered.offsets, was_dispatched)
+    ground.await_true(lambda: ground.completed() == 4)
+    assert ground.queued("cpu-short", DUE) == [3]
+    assert ground.queued("cpu-short", DUE, is_claimed=True) == [4]
     assert ground.basin.records.empty()
 
 
@@ -195,8 +216,49 @@ def test_a_task_that_runs_for_long_gives_up_its_place_on_its_tier_once_it_is_cla
     assert ground.fired() == 1
     # When
     ground.await_true(lambda: len(ground.basin.lost) == 1)
-    assert ground.queued("cpu-short", DUE) == []
-    ground.claimed.add(1)
-    # Then: whoever reads it in its lane asks the ledger first
-    ground.await_true(lambda: ground.queued("cpu-short", DUE) == [1])
+    assert ground.queued("cpu-short", DUE, is_claimed=True) == []
+    ground.keys.claim([(1, 0)])
+    # Then the reader of the task topic must ask the ledger first
+    ground.await_true(lambda: ground.queued("cpu-short", DUE, is_claimed=True) == [1])
     ground.await_true(lambda: ground.completed() == 1)
+
+
+def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to_the_next_owner(ground: Ground) -> None:
+    # Given a running task, and one that is not due yet
+    first = ground.start()
+    ground.delay(1, 0.0)
+    running = ground.basin.records.get(timeout=WITHIN_S).place
+    ground.delay(2, 14.0)
+    ground.await_true(lambda: first.counters["near"] == 1)
+    # When
+    first.assign(grants(is_leaving=True))
+    ground.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
+    # Then
+    assert (ground.basin.lost, first.has_released(running.partition, 1)) == ([running], False)
+    ground.keys.claim([(1, 0)])
+    ground.await_true(lambda: first.has_released(running.partition, 1))
+    assert (ground.completed(), ground.queued("cpu-short", DUE, is_claimed=True)) == (1, [1])
+    # When the same node gets the partitions back after the other task is due
+    ground.clock.ahead_s = 20.0
+    first.assign(grants(2, is_clean=True))
+    offered = ground.basin.records.get(timeout=WITHIN_S)
+    assert (offered.keys, offered.suspect_below) == ((encode_key(2),), 0)
+
+
+def test_commits_are_repeated_until_members_of_an_earlier_version_have_left_the_group(
+    ground: Ground, caplog: pytest.LogCaptureFixture
+) -> None:
+    # Given
+    settings = {"bootstrap.servers": ground.kafka, "group.id": delay_group(ground.prefix), "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings)) as member:
+        member.subscribe([delay_topic(ground.prefix, None)])
+        ground.await_true(lambda: member.poll(0.05) is None and bool(member.assignment()))
+        ground.start()
+        ground.delay(1, 0.0, queue="normal")
+        ground.await_true(lambda: "delay_offsets_not_committed" in caplog.text)
+        # Then reading continues
+        ground.delay(2, 0.0, queue="normal")
+        ground.await_true(lambda: sorted(ground.queued("cpu-short", "normal")) == [1, 2])
+        assert ground.completed() == 0
+    # When the member has left
+    ground.await_true(lambda: ground.completed() == 2)

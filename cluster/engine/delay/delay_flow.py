@@ -1,20 +1,18 @@
-"""Delayed tasks from tier to tier to the topic of their lane: a pure core.
+"""Moves delayed tasks from tier to tier, and dispatches them when they are due (pure).
 
-    read of a tier -> its wait is not over -> Pause until it is; nothing of it is remembered but that time
-                   -> due in 15 s or more  -> Move to the next tier
-                   -> due sooner           -> heap
-    read of `near` -> heap
-    heap -> due -> RunHere, on this node                    of a short lane, to run when due, and there is room
-                -> Move to the topic of its lane       all others
-    RunHere  -> (ran) -> its offset completes
-    Move -> (kept) -> its offset completes
+    read from a tier -> its wait is not over -> Pause the partition until then
+                     -> due in 15 s or more  -> Move to the next tier
+                     -> due sooner           -> heap
+    read from `near` -> heap
+    heap -> due -> RunHere, for short tasks that run when due -> `ran`, or `requeue`
+                -> Move to the task topic, for all others     -> `kept`
 
-An offset completes only when Kafka has acknowledged the record's next place, or the task has run and is marked, so whatever is cut off is
-read again by the next owner; in the heap, too, a task still stands in Kafka. Doubles have one key and one attempt, so they are told apart
-where they run. Keys that are executed by now (cancelled, mostly) go nowhere: their offsets just complete.
+An offset completes only when Kafka has acknowledged the moved record, or the task has run and is marked. The next owner
+therefore reads again whatever was interrupted. Duplicates have the same key and attempt, and are detected where they
+run. Tasks that are already executed (usually cancelled) are dropped.
 
-Memory is bounded: one time for each partition of a tier, the heap, and what was sent and is not acknowledged. At any of these bounds, and
-at a head that is not to leave yet, a partition *sleeps*: it is paused, and what was read of it beyond is read again when it goes on.
+Memory is bounded for the heap and for unacknowledged moves. At either bound, and when its first record must still wait,
+a partition *sleeps*: it is paused, and the records that were read ahead are read again when it resumes.
 """
 
 from __future__ import annotations
@@ -29,6 +27,8 @@ from quorate.cluster.values.delay_tiers import NEAR_S, leaves_ms, tier_s
 from quorate.cluster.values.delayed_record import Delayed, decode_delayed
 from quorate.cluster.values.envelope import decode_key
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
 
 TOGETHER_MS = 250  # heads that leave so soon leave now: pausing throws away what was read ahead
 MOVES_MAX = 10_000  # records sent and not acknowledged
@@ -74,10 +74,12 @@ class Move:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunHere:
-    """These are due. Duty: they run on this node, then `ran`. `topic`: where they would wait otherwise. `is_taken_over`: a former owner of
-    the partition may have begun them."""
+    """Offer these due tasks to this node, then call `ran` or `requeue` for each.
 
-    topic: str
+    `is_taken_over` is true if a previous owner may have died while running them.
+    """
+
+    queue: QueueId
     steps: Sequence[MovingRecord]
     is_taken_over: bool
 
@@ -91,7 +93,7 @@ class Pause:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resume:
-    """TierRecord it on from `offset`, paused or not."""
+    """Continue reading at `offset`, whether or not the partition is paused."""
 
     spot: TierPartition
     offset: int
@@ -102,13 +104,20 @@ Instruction = Move | RunHere | Pause | Resume
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Routes:
-    """Where tasks go. `lane(task)`: topic of a task that is due; raises `RecordError` if it is no task. `tier(wait_s)`: topic of a tier.
-    `room(topic, wanted)`: how many of those that are due there may run on this node instead. `dead(reason, value)`: topic and bytes of a
-    record that is none."""
+    """The destinations of delayed tasks.
 
-    lane: Callable[[Delayed], str]
+    Attributes:
+        tasks: The task topic.
+        queue: Returns the queue of a task, or raises `RecordError` if the record contains no task.
+        tier: Returns the topic of the tier with this wait.
+        room: Returns how many of this many due tasks of a queue may be offered to this node.
+        dead: Returns the topic and the value for an unreadable record, given the reason and its bytes.
+    """
+
+    tasks: str
+    queue: Callable[[Delayed], QueueId]
     tier: Callable[[int], str]
-    room: Callable[[str, int], int]
+    room: Callable[[QueueId, int], int]
     dead: Callable[[str, bytes], tuple[str, bytes]]
 
 
@@ -118,6 +127,9 @@ class _Partition:
 
     wait_s: int | None
     since_ms: int
+    is_clean: bool  # whether the previous owner handed over gracefully
+    is_leaving: bool = False
+    moving: int = 0  # records sent and not acknowledged
     window: OffsetWindow = field(default_factory=OffsetWindow)
     next: int | None = None
     wakes_ms: int | None = None
@@ -152,8 +164,9 @@ class DelayFlow:
     def moving(self) -> int:
         return self._moving
 
-    def spots(self) -> list[TierPartition]:
-        return list(self._partitions)
+    def is_moving(self, number: int) -> bool:
+        """Return whether a partition with this number has moves that Kafka has not acknowledged."""
+        return any(each.moving for spot, each in self._partitions.items() if spot.partition == number)
 
     def next_ms(self) -> int | None:
         """When `tick` is next of use."""
@@ -162,15 +175,23 @@ class DelayFlow:
             hours.append(self._heap.next_ms)
         return min(hours, default=None)
 
-    def assigned(self, spot: TierPartition, wait_s: int | None, now_ms: int) -> None:
-        self._partitions[spot] = _Partition(wait_s, now_ms)
+    def assigned(self, spot: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False) -> None:
+        self._partitions[spot] = _Partition(wait_s, now_ms, is_clean)
+
+    def leave(self, number: int) -> None:
+        """Stop reading and firing the partitions with this number. Moves and runs in progress can still complete."""
+        for spot, partition in self._partitions.items():
+            if spot.partition == number:
+                partition.is_leaving, partition.wakes_ms, partition.resumed_ms = True, None, None
+        self._heap.drop(lambda waiting: waiting.step.spot.partition == number)
 
     def cut(self, spot: TierPartition, fresh: TierPartition, now_ms: int) -> None:
         """Its log became shorter, and new records have the offsets of lost ones: from here on they are those of `fresh`. What was read
         before fires all the same, though Kafka may have lost it."""
         former = self._partitions[spot]
         former.is_cut, former.wakes_ms, former.resumed_ms = True, None, None
-        self.assigned(fresh, former.wait_s, now_ms)
+        self.assigned(fresh, former.wait_s, now_ms, is_clean=former.is_clean)
+        self._partitions[fresh].is_leaving = former.is_leaving
 
     def revoked(self, spot: TierPartition) -> None:
         """What it held is the next owner's, who reads it again."""
@@ -180,14 +201,10 @@ class DelayFlow:
         if gone:
             self._heap.drop(lambda waiting: waiting.step.spot in gone)
 
-    def is_asleep(self, spot: TierPartition) -> bool:
-        partition = self._partitions.get(spot)
-        return partition is not None and partition.wakes_ms is not None
-
     def read(self, spot: TierPartition, records: Sequence[TierRecord], now_ms: int) -> list[Instruction]:
         """Records of one partition, in order."""
         partition = self._partitions.get(spot)
-        if partition is None or partition.wakes_ms is not None:
+        if partition is None or partition.is_leaving or partition.wakes_ms is not None:
             return []  # what was on its way when it fell asleep is read again
         steps: list[tuple[MovingRecord, Delayed]] = []
         out: list[Instruction] = []
@@ -239,17 +256,18 @@ class DelayFlow:
     def _fire(self, due: Sequence[_Waiting]) -> list[Instruction]:
         open_steps = self._without_executed([(waiting.step, waiting.delayed) for waiting in due])
         self.counters["fired"] += len(open_steps)
-        by_way: dict[tuple[str, bool], list[MovingRecord]] = {}
+        groups: dict[tuple[QueueId, bool], list[MovingRecord]] = {}
         for step, delayed in open_steps:
-            is_taken_over = delayed.due_ms <= self._partitions[step.spot].since_ms + CLOCKS_MS
-            way = self._places.lane(delayed), is_taken_over
-            by_way.setdefault(way, []).append(step._replace(value=delayed.value))
+            partition = self._partitions[step.spot]
+            is_taken_over = not partition.is_clean and delayed.due_ms <= partition.since_ms + CLOCKS_MS
+            group = self._places.queue(delayed), is_taken_over
+            groups.setdefault(group, []).append(step._replace(value=delayed.value))
         out: list[Instruction] = []
-        for (topic, is_taken_over), steps in by_way.items():
-            here = self._places.room(topic, len(steps))
+        for (queue, is_taken_over), steps in groups.items():
+            here = self._places.room(queue, len(steps))
             if here:
-                out.append(RunHere(topic=topic, steps=steps[:here], is_taken_over=is_taken_over))
-            out += self._moves((topic, step) for step in steps[here:])
+                out.append(RunHere(queue=queue, steps=steps[:here], is_taken_over=is_taken_over))
+            out += self.requeue(queue, steps[here:])
         return out
 
     def ran(self, steps: Sequence[MovingRecord]) -> None:
@@ -257,14 +275,15 @@ class DelayFlow:
         for step in steps:
             self._complete(step)
 
-    def move(self, topic: str, steps: Sequence[MovingRecord]) -> Sequence[Instruction]:
-        """These began here, and are to stand in their lane instead."""
-        return self._moves((topic, step) for step in steps)
+    def requeue(self, queue: QueueId, steps: Sequence[MovingRecord]) -> list[Move]:
+        """Move due tasks, whose values are envelopes, to the task topic."""
+        header = header_of(queue)
+        return self._moves((self._places.tasks, step._replace(value=header + step.value)) for step in steps)
 
     def kept(self, steps: Iterable[MovingRecord]) -> None:
         """Kafka has them in their next place."""
         for step in steps:
-            self._moving -= 1
+            self._count_move(step, -1)
             self._complete(step)
 
     def is_wanted(self, step: MovingRecord) -> bool:
@@ -280,8 +299,8 @@ class DelayFlow:
         found = [(spot, partition.window.to_commit()) for spot, partition in whole]
         return [(spot, offset) for spot, offset in found if offset is not None]
 
-    def committed(self, spot: TierPartition, offset: int | None) -> None:
-        """None: it was not, it is to be committed again."""
+    def committed(self, spot: TierPartition, offset: int) -> None:
+        """Record that the shell has taken over the commit of this offset."""
         partition = self._partitions.get(spot)
         if partition is not None:
             partition.window.committed = offset
@@ -289,7 +308,7 @@ class DelayFlow:
     def _wait(self, step: MovingRecord, delayed: Delayed) -> list[Move]:
         """Its last stretch, unless there is no task in it that this node can read; on the way here a newer one might."""
         try:
-            self._places.lane(delayed)
+            self._places.queue(delayed)
         except RecordError as error:
             return [self._dead(step, error)]
         self._heap.push(delayed.due_ms, _Waiting(step, delayed), len(step.value))
@@ -329,15 +348,20 @@ class DelayFlow:
     def _moves(self, steps: Iterable[tuple[str, MovingRecord]]) -> list[Move]:
         by_topic: dict[str, list[MovingRecord]] = {}
         for topic, step in steps:
-            self._moving += 1
+            self._count_move(step, 1)
             by_topic.setdefault(topic, []).append(step)
         return [Move(topic=topic, steps=group) for topic, group in by_topic.items()]
 
     def _dead(self, step: MovingRecord, error: RecordError) -> Move:
         self.counters["undecodable"] += 1
         topic, value = self._places.dead(str(error), step.value)
-        self._moving += 1
+        self._count_move(step, 1)
         return Move(topic=topic, steps=[step._replace(value=value)])
+
+    def _count_move(self, step: MovingRecord, change: int) -> None:
+        self._moving += change
+        if (partition := self._partitions.get(step.spot)) is not None:
+            partition.moving += change
 
     def _complete(self, step: MovingRecord) -> None:
         partition = self._partitions.get(step.spot)

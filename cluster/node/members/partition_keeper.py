@@ -35,6 +35,8 @@ _log = logging.getLogger(__name__)
 
 
 class CountingReader(PartitionReader, Protocol):
+    """A reader that knows how many partition numbers its topics need."""
+
     @property
     def partition_count(self) -> int:
         """The largest partition count of the consumed topics, or 0 while it is unknown."""
@@ -61,7 +63,7 @@ class PartitionKeeper:
         table: PartitionsTable,
         version: VersionTable,
         scanner: CountingReader,
-        others: Sequence[PartitionReader] = (),
+        others: Sequence[CountingReader] = (),
         *,
         is_new_cluster: bool,
         failed: Callable[[BaseException], None],
@@ -165,7 +167,7 @@ class PartitionKeeper:
             may_own=self._may_own(),
             is_drained=self._is_drained,
             has_trouble=any(reader.trouble for reader in self._readers),
-            count=min(self._scanner.partition_count, NUMBERS_MAX),
+            count=self._scanner.partition_count and min(NUMBERS_MAX, max(r.partition_count for r in self._readers)),
             is_new_cluster=self._is_new_cluster,
         )
         released = {

@@ -9,6 +9,7 @@ from quorate.cluster.kafka.consuming.log_watch import LogWatch
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.envelope import encode_key, encode_task
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.queues import QueueId
 
 pytestmark = pytest.mark.unit
 
@@ -21,7 +22,9 @@ def no_task(_delayed: Delayed) -> str:
 
 @pytest.mark.parametrize("wait_s", [None, 15])
 def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> None:
-    places = Routes(lane=no_task, tier=str, room=lambda topic, wanted: 0, dead=lambda reason, value: ("dead", value))
+    places = Routes(
+        tasks="lane", queue=no_task, tier=str, room=lambda queue, wanted: 0, dead=lambda reason, value: ("dead", value)
+    )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
     spot = TierPartition("t.delay", 0, 1)
     flow.assigned(spot, wait_s, NOW_MS)
@@ -35,7 +38,13 @@ def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> No
 
 def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
     """A new leader's log is five records shorter."""
-    places = Routes(lane=lambda _: "lane", tier=str, room=lambda topic, wanted: 0, dead=lambda reason, value: ("", b""))
+    places = Routes(
+        tasks="lane",
+        queue=lambda _: QueueId("h"),
+        tier=str,
+        room=lambda queue, wanted: 0,
+        dead=lambda reason, value: ("", b""),
+    )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
     before, after = TierPartition("q.delay.near", 0, 1), TierPartition("q.delay.near", 0, 2)
 
@@ -61,7 +70,13 @@ def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
 
 def test_a_partition_is_resumed_again_until_its_record_comes() -> None:
     """It may be the only one there: no later record would show that it is missing."""
-    places = Routes(lane=lambda _: "lane", tier=str, room=lambda topic, wanted: 0, dead=lambda reason, value: ("", b""))
+    places = Routes(
+        tasks="lane",
+        queue=lambda _: QueueId("h"),
+        tier=str,
+        room=lambda queue, wanted: 0,
+        dead=lambda reason, value: ("", b""),
+    )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
     spot = TierPartition("q.delay.15s", 0, 1)
     value = encode_delayed(Delayed(NOW_MS + 20_000, "normal", encode_task("h", "", b"x", 0, NOW_MS)))
