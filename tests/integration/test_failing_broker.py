@@ -5,22 +5,26 @@ from __future__ import annotations
 import queue
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 
 import pytest
+from confluent_kafka import TopicPartition
 
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
-from quorate.cluster.kafka.lane_consumer import LaneConsumer
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
-from quorate.cluster.kafka.writing.producer import Answer, TaskProducer, group_consumer
-from quorate.cluster.values.records import RawRecords, RecordPlace
-from tests.mock_kafka import FETCH, JOIN_GROUP, OFFSET_COMMIT, PRODUCE, MockKafka
+from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
+from quorate.cluster.values.log_events import LogEvent, Progress, Scanned
+from quorate.cluster.values.ownership import Grant
+from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 NOT_LEADER, COORDINATOR_LOADS, TOPIC_FORBIDDEN, OUT_OF_ORDER = 6, 14, 29, 45
-REBALANCING, GROUP_FORBIDDEN = 27, 30
+GROUP_FORBIDDEN = 30
 WITHIN_S = 30.0
 
 
@@ -67,58 +71,38 @@ def test_records_that_a_new_leader_refuses_are_stored_though_it_takes_the_next_o
     assert {0, 1} <= set(read_record_keys(broker.address, ["q.t"], timeout_s=WITHIN_S))
 
 
-class Basin:
-    """Takes all records, and completes nothing by itself."""
-
-    def __init__(self) -> None:
-        self.records: queue.SimpleQueue[RawRecords] = queue.SimpleQueue()
-        self.deliver = self.records.put
-
-    def take(self, lane: str, priority: str, wanted: int, *, taken_over: bool) -> int:
-        return wanted
-
-    def give_back(self, lane: str, priority: str, count: int) -> None: ...
-    def revoked(self, place: RecordPlace) -> None: ...
+class Inbox(queue.Queue[LogEvent]):
+    def has_room(self) -> bool:
+        return True
 
 
-def started_reader(broker, basin, failures):
-    consumer = LaneConsumer(
-        group_consumer(broker.address, group="q.t", name="n1"),
-        "cpu-short",
-        "normal",
-        "q.t",
-        inlet=basin,
-        barrier=lambda _: True,
-        flushes=FlushBarrier(None),
-        failed=failures.put,
-    )
-    consumer.start()
-    return consumer
-
-
-def test_a_commit_that_fails_later_is_repeated_until_kafka_has_it(broker: MockKafka) -> None:
-    # Given ten records that were read
-    broker.make_topic("q.t")
-    producer = TaskProducer(broker.address, acks="1", name="test")
-    assert set(producer.produce_many([("q.t", b"12345678", b"x")] * 10, timeout_s=WITHIN_S)) == {None}
-    producer.stop()
-    basin, failures = Basin(), queue.SimpleQueue[BaseException]()
-    consumer = started_reader(broker, basin, failures)
-    read: list[RawRecords] = []
-    while sum(len(records.offsets) for records in read) < 10:
-        read.append(basin.records.get(timeout=WITHIN_S))
-    # When the first commits of them fail
-    broker.fail_next(OFFSET_COMMIT, *[COORDINATOR_LOADS] * 4)
-    for records in read:
-        consumer.complete(records.place, records.offsets)
-    # Then a node that looks now and then sees to it that one succeeds
-    lag, deadline = LagReader(broker.address, {"q.t": ["q.t"]}), time.monotonic() + WITHIN_S
-    while lag.read()["q.t"]:
-        assert time.monotonic() < deadline, "the offset never came"
-        consumer.confirm({number: offset for (_, number), offset in lag.committed.items()})
-        time.sleep(0.3)
-    lag.close()
-    consumer.stop()
+@pytest.mark.parametrize(("refusal", "is_logged"), [(COORDINATOR_LOADS, False), (GROUP_FORBIDDEN, True)])
+def test_a_refused_commit_is_repeated_until_kafka_has_it(
+    broker: MockKafka, caplog: pytest.LogCaptureFixture, refusal: int, is_logged: bool
+) -> None:
+    # Given ten records that were scanned
+    broker.make_topic("q.tasks", partitions=1)
+    producer = TaskProducer(broker.address, acks="all", name="test")
+    assert set(producer.produce_many([("q.tasks", b"12345678", b"x")] * 10, timeout_s=WITHIN_S)) == {None}
+    inbox, failures = Inbox(), queue.SimpleQueue[BaseException]()
+    scanner = LogScanner(broker.address, "q", inbox, FlushBarrier(None), producer=producer, failed=failures.put)
+    with ExitStack() as ended:
+        ended.callback(producer.stop)
+        scanner.start()
+        ended.callback(scanner.stop)
+        scanner.assign({0: Grant(epoch=1, is_clean=True)})
+        while not (isinstance(event := inbox.get(timeout=WITHIN_S), Scanned) and event.position == 10):
+            pass
+        # When the next commits fail
+        broker.fail_next(OFFSET_COMMIT, *[refusal] * 4)
+        scanner.save(Progress(event.partition, 10))
+        # Then a later one succeeds, and the scanner is healthy again
+        lag = ended.enter_context(closing(LagReader(broker.address, "q.tasks", ["q.tasks"])))
+        deadline = time.monotonic() + WITHIN_S
+        while lag.read()["q.tasks"] or scanner.trouble:
+            assert time.monotonic() < deadline, "the offset was never committed"
+            time.sleep(0.1)
+    assert ("nothing_is_read" in caplog.text) == is_logged
     assert failures.empty()
 
 
@@ -126,9 +110,9 @@ def test_a_reader_that_may_not_read_says_so_with_what_to_do(
     broker: MockKafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.make_topic("q.t")
-    consumer, errors = group_consumer(broker.address, group="q.t", name="n1"), ReaderErrors("q.t")
-    consumer.subscribe(["q.t"])
+    consumer, errors = assigned_consumer(broker.address, "q.t"), ReaderErrors("q.t")
     broker.fail_next(FETCH, *[TOPIC_FORBIDDEN] * 5)
+    consumer.assign([TopicPartition("q.t", 0, 0)])
     deadline = time.monotonic() + WITHIN_S
     while not caplog.messages:
         assert time.monotonic() < deadline, "nothing was said"
@@ -137,19 +121,3 @@ def test_a_reader_that_may_not_read_says_so_with_what_to_do(
     consumer.close()
     assert "allow this node's Kafka user to read the topic" in caplog.messages[0]
     assert "allow this node's Kafka user to read the topic" in errors.trouble
-
-
-@pytest.mark.parametrize(("refusal", "is_said"), [(REBALANCING, False), (GROUP_FORBIDDEN, True)])
-def test_a_reader_that_joins_after_a_refusal_is_well_though_its_topic_is_empty(broker, caplog, refusal, is_said):
-    broker.make_topic("q.t")
-    broker.fail_next(JOIN_GROUP, refusal)
-    consumer = started_reader(broker, Basin(), queue.SimpleQueue())
-    try:
-        deadline = time.monotonic() + WITHIN_S
-        while not consumer.partitions:
-            assert time.monotonic() < deadline, "it did not join"
-            time.sleep(0.05)
-        assert consumer.trouble == ""
-        assert ("nothing_is_read" in caplog.text) == is_said
-    finally:
-        consumer.stop()

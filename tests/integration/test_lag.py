@@ -6,14 +6,19 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
+from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.open_records import open_spans
+from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.values.checkpoint import Checkpoint, OpenOffsets, Pointer, encode_checkpoint
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
 from quorate.cluster.values.records import Span
 from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 
@@ -52,6 +57,22 @@ def test_a_legacy_topic_starts_at_its_old_offset_until_the_task_group_has_one(ka
         old: Span(4, 10),
         both: Span(7, 10),
     }
+
+
+def test_tasks_that_the_committed_checkpoint_shows_as_finished_are_not_counted(kafka: str, topic_prefix: str) -> None:
+    # Given five tasks and a checkpoint of the first four, of which offsets 0 and 2 are unfinished
+    topic, queue = tasks_topic(topic_prefix), QueueId("mail")
+    ensure_topics(kafka, [topic])
+    [piece] = encode_checkpoint(Checkpoint(4, 0, [OpenOffsets(queue, 0, 10, BitMap64([0, 2]))]), 7)
+    producer = Producer({"bootstrap.servers": kafka, "max.in.flight": 1})
+    for key in range(1, 6):
+        producer.produce(topic, header_of(queue) + b"envelope", key.to_bytes(8, "big"), partition=0)
+    producer.produce(topic, piece, b"checkpoint", partition=0)
+    assert producer.flush(20) == 0
+
+    for pointer, expected in ((Pointer(7, 4, 5, 6), 3), (Pointer(8, 4, 5, 6), 5)):  # the second points to nothing
+        commit(kafka, topic, topic, 0, pointer.metadata)
+        assert uncompleted_tasks(kafka, topic_prefix, lambda _: False, timeout_s=20.0) == {"mail": expected}
 
 
 def test_what_was_never_committed_and_what_was_not_yet_is_backlog(kafka: str, topic_prefix: str) -> None:

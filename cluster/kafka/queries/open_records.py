@@ -1,4 +1,4 @@
-"""Reads the records of unfinished tasks: those at or above the committed offsets (shell).
+"""Reads the records of unfinished tasks: those that neither a committed offset nor its checkpoint has passed (shell).
 
 A task can move between topics, or be copied to the end of its partition. Its new record is stored before the committed
 offset passes the old one. All offsets are therefore read before any end, so each unfinished task lies between the two.
@@ -7,15 +7,17 @@ offset passes the old one. All offsets are therefore read before any end, so eac
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Self
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, KafkaException, Message, TopicPartition
+from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
 from quorate.cluster.kafka.queries.lag import offsets_at, partitions_in
 from quorate.cluster.kafka.queries.span_reader import holds_checkpoint, read_spans, span_consumer
-from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.checkpoint import find_checkpoint, parse_pointer
+from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.records import PartitionId, Span
@@ -25,7 +27,7 @@ Record = tuple[bytes | None, bytes | None]  # key and value
 
 
 class OpenRecords:
-    """The uncommitted records of those `topics` that exist. Use it in a `with` block, on one thread.
+    """The unfinished records of those `topics` that exist. Use it in a `with` block, on one thread.
 
     `group` holds their offsets. `other_groups` maps further groups to their topics. A topic in `legacy` falls back to
     the group with its own name. All methods raise `Unavailable` when Kafka does not answer within `timeout_s`.
@@ -48,6 +50,7 @@ class OpenRecords:
         self._access, self._timeout_s = KafkaAccess.of(kafka), timeout_s
         self._consumer = span_consumer(kafka, group=group)
         self.records_read = 0
+        self._metadata: dict[PartitionId, str] = {}
         try:
             self.spans = self._find_spans([*topics, *legacy], other_groups or {}, legacy)
         except (KafkaException, Unavailable) as error:
@@ -77,12 +80,33 @@ class OpenRecords:
             yield [(message.key(), message.value()) for message in messages]
 
     def batches(self) -> Iterator[tuple[str, Sequence[Message]]]:
-        """Yield each batch with its topic. Checkpoints are left out."""
+        """Yield each batch with its topic, without checkpoints and the records that they show to be finished."""
         for topic in dict.fromkeys(topic for topic, _ in self.spans):
             spans = {place: span for place, span in self.spans.items() if place[0] == topic}
-            for _, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
+            finished = {place: self._finished(place) for place in spans}
+            for place, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
                 self.records_read += len(messages)
-                yield topic, [one for one in messages if not holds_checkpoint(one)]
+                yield (
+                    topic,
+                    [
+                        one
+                        for one in messages
+                        if (one.offset() or 0) not in finished[place] and not holds_checkpoint(one)
+                    ],
+                )
+
+    def _finished(self, place: PartitionId) -> BitMap64:
+        """Return the uncommitted offsets that a new owner would skip. Like the owner, it ignores a damaged checkpoint."""
+        pointer, span, finished = parse_pointer(self._metadata.get(place, "")), self.spans[place], BitMap64()
+        if pointer is not None and span.first < pointer.position and pointer.stop <= span.stop:
+            batches = read_spans(self._consumer, {place: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s)
+            values = [one.value() or b"" for _, messages, _ in batches for one in messages if holds_checkpoint(one)]
+            with suppress(RecordError):
+                checkpoint = find_checkpoint(pointer, values, span.first)
+                finished.add_range(span.first, checkpoint.position)
+                for queue in checkpoint.queues:
+                    finished -= queue.offsets
+        return finished
 
     def _find_spans(
         self, topics: Sequence[str], other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
@@ -102,6 +126,7 @@ class OpenRecords:
             with closing(silent_client(self._access, group)) as client:
                 commits += committed_of(client, [TopicPartition(*place) for place in some], timeout_s)
         committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
+        self._metadata = {(one.topic, one.partition): one.metadata or "" for one in commits}
         ends = offsets_at(consumer, places, OFFSET_END, timeout_s)
         return {
             place: Span(min(max(begins[place], committed.get(place, 0)), ends[place]), ends[place]) for place in places
