@@ -164,6 +164,9 @@ class DelayFlow:
     def moving(self) -> int:
         return self._moving
 
+    def spots(self) -> list[TierPartition]:
+        return list(self._partitions)
+
     def is_moving(self, number: int) -> bool:
         """Return whether a partition with this number has moves that Kafka has not acknowledged."""
         return any(each.moving for spot, each in self._partitions.items() if spot.partition == number)
