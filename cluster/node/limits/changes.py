@@ -24,8 +24,8 @@ from quorate.cluster.engine.tables.limit_commands import (
     command,
     parse_change,
 )
-from quorate.cluster.kafka.eviction import is_refused
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.node.submitting.unique_store import UNIQUE_VALUE
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, still_unique
