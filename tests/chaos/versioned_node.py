@@ -22,8 +22,10 @@ def unpack_release(release: str, folder: Path) -> Path:
 
 
 class VersionedNode:
-    """`released`: from `unpack_release`. `options`: of the command, apart from those that say where it lives. Its handlers are those of
-    `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`."""
+    """One node. `released` comes from `unpack_release`, and `options` are added to its `quorate node` command.
+
+    It loads the handlers of `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`.
+    """
 
     def __init__(
         self,
@@ -74,5 +76,8 @@ class VersionedNode:
             self._process.wait()
             self._process = None
 
+    def log(self) -> str:
+        return self._log.read_text()
+
     def last_words(self) -> str:
-        return f"{self.name}: {self._log.read_text()[-2000:]}"
+        return f"{self.name}: {self.log()[-2000:]}"
