@@ -7,10 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.labels import LabelsTable
-from quorate.cluster.engine.tables.limits import LimitsTable
-from quorate.cluster.engine.tables.schedules import SchedulesTable
+from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus import KeyService
 
@@ -47,5 +44,4 @@ def reborn(member: KeyService, client: Client, folder: Path, cluster: str = "quo
 
 def _life(listen: str, client: Client, folder: Path, cluster: str) -> KeyService:
     peers = [view.peer for view in client.nodes()]
-    tables = [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable()]
-    return KeyService(listen, peers, folder / "member", cluster=cluster, joining=True, tables=tables)
+    return KeyService(listen, peers, folder / "member", cluster=cluster, joining=True, tables=new_tables())

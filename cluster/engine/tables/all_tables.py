@@ -6,10 +6,11 @@ from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.engine.tables.cluster_version import VersionTable
 from quorate.cluster.engine.tables.labels import LabelsTable
 from quorate.cluster.engine.tables.limits import LimitsTable
+from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.consensus import Table
 
 
 def new_tables() -> list[Table]:
     """Return an empty instance of each table."""
-    return [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable(), VersionTable()]
+    return [LimitsTable(), LabelsTable(), SchedulesTable(), CancelsTable(), VersionTable(), PartitionsTable()]
