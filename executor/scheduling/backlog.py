@@ -269,7 +269,7 @@ class Backlog:
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S:
                 use = self.uses[queue.handler]
-                if use.running == 0 and not use.is_refilling:  # a new bucket would be full
+                if use.running == 0 and (use.rate is None or use.starts >= 1):  # a new bucket would allow a start
                     del self._queues[key], self._pool_of[queue]
                     use.queues.remove(queue)
                     if not use.queues:

@@ -137,7 +137,8 @@ class CapacityView:
             if queue.queued <= room * (1 if queue.lane.is_long or queue.is_unknown else SURPLUS_FACTOR):
                 continue
             since_s = self._surplus_since_s[queue] = before.get(queue, now)
-            if now - since_s >= SURPLUS_S:
+            _, queued_s, _ = queue.head(now, math.inf)
+            if now - max(since_s, queued_s) >= SURPLUS_S:  # a queue that moves quickly keeps its tasks
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
 
@@ -151,7 +152,8 @@ class CapacityView:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
         # Short tasks in runners end soon, so they are no reason to give others back.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
-        starts = {name: max(1, count) for name, count in snapshot.starts.items()}
+        rates = self._backlog.limits.rates or {}
+        starts = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.starts.items()}
         return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), starts=starts)
 
 

@@ -120,6 +120,10 @@ class Laws(Books):
         try:
             for pool in world.scheduler.pools.values():
                 pool.check_invariants()
+                batches = [batch for runner in pool.runners.values() for batch in runner.batches]
+                short = [batch for batch in batches if not (batch.is_long or batch.is_unknown or batch.is_lent)]
+                load = sum(batch.left * batch.task_load for batch in short)
+                assert world.scheduler.backlog.loads.get(pool, 0) == load, "load"
         except AssertionError as error:
             raise Broken(f"L12 is broken at {world.now:.3f} s: {error}") from error
         queues = [queue for queue in world.scheduler.backlog.queues() if queue.queued]
