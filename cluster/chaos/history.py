@@ -6,8 +6,10 @@ Moments are seconds of the wall clock, which all processes of one machine share.
 from __future__ import annotations
 
 import enum
-from collections.abc import Container, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
+
+from pyroaring import BitMap64
 
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
@@ -90,7 +92,7 @@ class OffsetSample:
 
     began_s: float
     ended_s: float
-    open_keys: Container[int]
+    open_keys: Set[int] | BitMap64
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

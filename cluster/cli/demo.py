@@ -33,7 +33,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import all_topics, tasks_topic
+from quorate.cluster.values.topics import all_topics, owner_topic, tasks_topic
 from quorate.executor.printable import printable
 
 PREFIX = "quorate"
@@ -172,7 +172,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
                 soft_wrap=True,
             )
             broker.stop()
-            broker = MockBroker(all_topics(PREFIX))
+            broker = MockBroker([*all_topics(PREFIX), owner_topic(PREFIX)])
             kafka = broker.start()
         for name in [each for each in os.environ if each.startswith(ENVIRONMENT)]:
             del os.environ[name]  # said of another broker than the demo's own, which is open

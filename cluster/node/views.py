@@ -134,7 +134,7 @@ class NodeViews:
         """`sources`: of the handlers of this node."""
         return look_around(
             self._settings,
-            nodes=len(self._keys.nodes()),
+            nodes=len(self._keys.members()),
             certificate_ends=self._keys.certificate_ends,
             sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN],
             timeout_s=timeout_s,

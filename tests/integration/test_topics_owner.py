@@ -27,7 +27,7 @@ from quorate.cluster.node.topics.topics_owner import RUNNING_S
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import all_topics, owner_topic, results_topic
+from quorate.cluster.values.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -77,7 +77,7 @@ def refusal_of(cluster: LocalCluster) -> str:
 
 def test_each_running_node_counts_until_it_stops(kafka: str, topic_prefix: str) -> None:
     topic, failures = owner_topic(topic_prefix), []
-    ensure_topics(kafka, [topic])
+    ensure_topics(kafka, [topic, tasks_topic(topic_prefix)])
     assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
     first, second = (Heartbeat(kafka, topic_prefix, node, failures.append) for node in ("first", "second"))
     with closing(silent_client(KafkaAccess.of(kafka), topic)) as client:
@@ -102,7 +102,7 @@ def test_each_running_node_counts_until_it_stops(kafka: str, topic_prefix: str) 
 
 def test_a_node_of_an_earlier_version_counts_as_a_group_member(kafka: str, topic_prefix: str) -> None:
     topic, owner = legacy_topics(topic_prefix)[0], TopicOwner(kafka, topic_prefix)
-    ensure_topics(kafka, [topic, owner.topic])
+    ensure_topics(kafka, [topic, owner.topic, tasks_topic(topic_prefix)])
     with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as member:
         member.subscribe([topic])
         eventually(lambda: (member.poll(0.1), member.assignment())[1], "the consumer has joined")

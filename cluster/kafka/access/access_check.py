@@ -19,6 +19,7 @@ from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr
 from quorate.cluster.kafka.access.kafka_retry import MOVES
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.legacy_topics import legacy_topics
 
 ROUND_S = 0.5  # a refusal is heard only between two rounds
 ROUND_MAX_S = 8.0  # and an answer that takes longer than its round is never heard, so they grow
@@ -132,11 +133,17 @@ def await_kafka(kafka: KafkaAccess | str) -> None:
 
 
 def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
-    """Where users have rights of their own: without these a node would wait for tasks for ever. Raises `SettingsError`, `Unavailable`."""
+    """Check the ACLs without which a node would wait forever. Raises `SettingsError` and `Unavailable`.
+
+    A task topic implies those of its legacy topics that exist, and their groups.
+    """
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
         return
-    admin, _ = connect(access, ROUND_MAX_S)
+    admin, metadata = connect(access, ROUND_MAX_S)
+    prefixes = [topic.removesuffix(".tasks") for topic in topics if topic.endswith(".tasks")]
+    legacy = [topic for prefix in prefixes for topic in legacy_topics(prefix) if topic in metadata.topics]
+    topics, groups = [*topics, *legacy], [*groups, *legacy]
     options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
     on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))
     on_groups = _rights(lambda: admin.describe_consumer_groups(list(groups), **options))

@@ -20,7 +20,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from quorate.cluster.kafka.queries.group_offsets import committed_of
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import owner_topic
+from quorate.cluster.values.topics import owner_topic, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 PARTITION = 0  # the owner topic has only one
@@ -39,10 +39,11 @@ class Heartbeat:
     def __init__(
         self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Callable[[BaseException], None]
     ) -> None:
-        self._kafka, self._topic, self._id = kafka, owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
+        self._kafka, self._group, self._id = kafka, owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
         self._first_seen: dict[str, float] = {}  # by entry of another node
         self._thread = WatchedThread("heartbeat", self._run, failed)
         self.start = self._thread.start
+        self.topic = self._group  # a node that may not use the owner topic sets the task topic instead
         self.offset = 0  # the end of the owner topic as far as it is known, so that monitoring shows no lag
 
     def stop(self) -> None:
@@ -50,7 +51,7 @@ class Heartbeat:
         self._thread.stop(ASK_S)
 
     def _run(self) -> None:
-        with closing(_client(self._kafka, self._topic)) as client:
+        with closing(_client(self._kafka, self._group)) as client:
             failures = 0
             while not self._thread.stopping.is_set():
                 try:
@@ -59,18 +60,18 @@ class Heartbeat:
                 except KafkaException as error:
                     failures += 1
                     if failures == SILENCE_S // BEAT_EVERY_S:
-                        _log.warning("heartbeat_not_stored group=%s why=%s", self._topic, error.args[0].str())
+                        _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())
                 self._thread.stopping.wait(BEAT_EVERY_S)
             with suppress(KafkaException):
                 self._commit(client, [])
 
     def _commit(self, client: Consumer, own: list[str]) -> None:
-        offset, entries = _read(client, self._topic, ASK_S)
+        offset, entries = _read(client, [self.topic], ASK_S)
         now = time.monotonic()
         self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
         others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
         metadata = " ".join([*own, *others][:ENTRIES_MAX])
-        commit = TopicPartition(self._topic, PARTITION, max(offset, self.offset), metadata)
+        commit = TopicPartition(self.topic, PARTITION, max(offset, self.offset), metadata)
         for part in client.commit(offsets=[commit], asynchronous=False):
             if part.error is not None:
                 raise KafkaException(part.error)
@@ -82,16 +83,17 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
     It returns immediately if all nodes have shut down gracefully.
     """
     topic = owner_topic(prefix)
+    topics = [topic, tasks_topic(prefix)]
     with closing(_client(kafka, topic)) as client:
         try:
-            entries = _read(client, topic, within_s)[1]
+            entries = _read(client, topics, within_s)[1]
             began = changed = asked = time.monotonic()
             while entries and asked - changed < SILENCE_S:
                 if changed > began and asked - began >= within_s:
                     return True
                 time.sleep(LOOK_EVERY_S)
                 before, asked = entries, time.monotonic()
-                entries = _read(client, topic, ASK_S)[1]
+                entries = _read(client, topics, ASK_S)[1]
                 if entries != before:
                     changed = time.monotonic()
         except KafkaException as error:
@@ -110,9 +112,11 @@ def _client(kafka: KafkaAccess | str, group: str) -> Consumer:
     return Consumer(KafkaAccess.of(kafka).client(own))
 
 
-def _read(client: Consumer, topic: str, timeout_s: float) -> tuple[int, list[str]]:
+def _read(client: Consumer, topics: list[str], timeout_s: float) -> tuple[int, list[str]]:
+    """Return the offset of the first topic, and the entries of all."""
     client.poll(0)  # discards the connection errors that would otherwise pile up
-    [found] = committed_of(client, [TopicPartition(topic, PARTITION)], timeout_s)
-    if found.error is not None:
-        raise KafkaException(found.error)
-    return found.offset, (found.metadata or "").split()
+    found = committed_of(client, [TopicPartition(topic, PARTITION) for topic in topics], timeout_s)
+    for part in found:
+        if part.error is not None:
+            raise KafkaException(part.error)
+    return found[0].offset, sorted(entry for part in found for entry in (part.metadata or "").split())

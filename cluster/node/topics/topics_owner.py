@@ -121,7 +121,7 @@ class TopicsOwner:
             owner = self._topic.read()
         except SettingsError as error:
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._topic.topic, error)
-            self._is_recorded = False
+            self._is_recorded, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
         cluster = self._known() or self._identity()
         if owner is None and not self._has_foreign_tasks():
