@@ -436,8 +436,10 @@ def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, 
 
     try:
         until(
-            lambda: any(one.lane == "cpu-long" and one.queued for view in steered.client.lanes() for one in view.lanes),
-            "they wait as long ones",
+            lambda: any(
+                one.lane == "cpu-long" and one.running for view in steered.client.lanes() for one in view.lanes
+            ),
+            "they run as long ones",
         )
         until(is_told, "the long task is named")
     finally:

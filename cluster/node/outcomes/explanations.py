@@ -122,8 +122,8 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        if facts.place is not None and facts.place.lane is not None:
-            lane = facts.place.lane  # the cluster learns it only from runs that have ended
+        if (here := facts.place or facts.handler_here) is not None and here.lane is not None:
+            lane = here.lane  # the cluster learns it only from runs that have ended
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
