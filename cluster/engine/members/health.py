@@ -67,7 +67,8 @@ def pending_upgrade(views: Sequence[NodeView]) -> tuple[str, ...]:
     """Return the line that names the nodes that hold up a rolling upgrade, or nothing."""
     if not (awaited := _awaited(views)):
         return ()
-    names = {one.peer: one.name for view in views for one in (*view.peers, view) if one.name}
+    names = {one.peer: one.name for view in views for one in view.peers if one.name}
+    names |= {view.peer: view.name for view in views}
     nodes = ", ".join(f"{names[peer]} ({peer})" if peer in names else peer for peer in sorted(awaited))
     return (
         f"the upgrade is waiting for {nodes}, and upgraded nodes run no tasks until it finishes: "
