@@ -1,40 +1,128 @@
-"""Members that join one after another each own a part of every topic, so that no node runs a whole priority alone."""
+"""Partition keepers on a real Raft group share, hand over and take over partition numbers."""
+
+from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer
 
-from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import group_consumer
-from quorate.cluster.values.topics import LANES, PARTITIONS, lane_topics
+from quorate.cluster.engine.tables.cluster_version import VersionTable, switch_command
+from quorate.cluster.engine.tables.partitions import PartitionsTable
+from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.members.partition_keeper import PartitionKeeper
+from quorate.cluster.values.ownership import Grant
+from quorate.consensus import KeyService
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
-MEMBERS = 3
-
-
-def settle(members: list[Consumer], partitions: int) -> None:
-    """Polls all members until each owns an equal share of all partitions."""
-    deadline = time.monotonic() + 40
-    while [len(member.assignment()) for member in members] != [partitions // len(members)] * len(members):
-        assert time.monotonic() < deadline, "the group did not settle"
-        for member in members:
-            member.poll(0.02)
+WITHIN_S = 30.0
+LEASE_S = 600.0  # so that no number moves because a session ended
 
 
-def test_each_member_owns_a_part_of_every_topic(kafka: str, topic_prefix: str) -> None:
-    topics = lane_topics(topic_prefix, LANES[0])
-    ensure_topics(kafka, topics)
-    with contextlib.ExitStack() as closing:
-        members: list[Consumer] = []
-        for number in range(MEMBERS):
-            member = group_consumer(kafka, group=topic_prefix, name=f"m{number}")
-            closing.callback(member.close)
-            member.subscribe(topics)
-            members.append(member)
-            settle(members, len(topics) * PARTITIONS)
-        for member in members:
-            owned = [part.topic for part in member.assignment()]
-            assert {topic: owned.count(topic) for topic in topics} == dict.fromkeys(topics, PARTITIONS // MEMBERS)
+class Reader:
+    """Records its grants, and completes a handover when `releases` is true."""
+
+    partition_count, trouble = 6, ""
+
+    def __init__(self) -> None:
+        self.grants: Mapping[int, Grant] = {}
+        self.releases = True
+
+    def assign(self, grants: Mapping[int, Grant]) -> None:
+        self.grants = grants
+
+    def has_released(self, number: int, epoch: int) -> bool:
+        return self.releases
+
+
+class Member:
+    def __init__(self, address: str, peers: Sequence[str], folder: Path, failures: list[BaseException]) -> None:
+        self.address, self.reader = address, Reader()
+        self.table, version = PartitionsTable(), VersionTable()
+        tables = [version, self.table]
+        self.keys = KeyService(address, peers, folder, tables=tables, lease_s=LEASE_S, on_failure=failures.append)
+        self.keeper = PartitionKeeper(
+            address, self.keys, self.table, version, self.reader, is_new_cluster=True, failed=failures.append
+        )
+        self.keys.start()
+        self.keeper.start()
+
+    def stop(self) -> None:
+        self.keeper.stop()
+        self.keys.stop()
+
+
+def until(is_so: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + WITHIN_S
+    while not is_so():
+        assert time.monotonic() < deadline, "the condition did not become true in time"
+        time.sleep(0.005)
+
+
+def await_shares(members: Sequence[Member]) -> None:
+    def is_shared() -> bool:
+        kept = [[n for n, grant in each.reader.grants.items() if not grant.is_leaving] for each in members]
+        return len({n for each in kept for n in each}) == 6 and all(len(each) == 6 // len(members) for each in kept)
+
+    until(is_shared)
+
+
+@pytest.fixture
+def members(tmp_path: Path) -> Iterator[list[Member]]:
+    """Three voters that share six numbers, the leader first."""
+    addresses, failures, started = free_addresses(3), list[BaseException](), []
+    with contextlib.ExitStack() as ended:
+        for index, address in enumerate(addresses):
+            started.append(Member(address, addresses, tmp_path / str(index), failures))
+            ended.callback(started[-1].stop)
+        until(lambda: not any(each.keeper.is_cut_off for each in started))
+        assert all(each.table.is_unused and not each.keeper.trouble for each in started)
+        started[0].keys.command(switch_command())
+        await_shares(started)
+        yield sorted(started, key=lambda each: each.keys.leader() != each.address)
+    assert failures == []
+
+
+def test_numbers_are_handed_over_when_a_node_is_drained_demoted_or_stopped(members: list[Member]) -> None:
+    leader, second, third = members
+    until(lambda: not any(each.keeper.trouble for each in members))
+    assert sorted(each.keeper.numbers[0] for each in members) == [0, 1, 2]
+    # When a node is drained, it keeps its numbers until its reader has finished
+    third.reader.releases = False
+    third.keeper.set_drained(True)
+    until(lambda: all(grant.is_leaving for grant in third.reader.grants.values()))
+    assert (len(third.keeper.numbers), third.keeper.has_drained) == (2, False)
+    third.reader.releases = True
+    await_shares([leader, second])
+    until(lambda: third.keeper.has_drained)
+    third.keeper.set_drained(False)
+    await_shares(members)
+    # When a node loses its vote
+    leader.keys.remove_member(third.address)
+    await_shares([leader, second])
+    until(lambda: third.keeper.numbers == [])
+    # When a node stops
+    kept = dict(leader.reader.grants)
+    assert second.keeper.leave(WITHIN_S)
+    await_shares([leader])
+    assert kept.items() <= leader.reader.grants.items()
+    assert all(grant.is_clean for number, grant in leader.reader.grants.items() if number not in kept)
+
+
+def test_a_new_leader_takes_over_from_a_dead_one_and_a_lone_node_is_cut_off(members: list[Member]) -> None:
+    leader, second, third = members
+    lost = leader.keeper.numbers
+    # When the leader goes without a handover
+    leader.stop()
+    await_shares([second, third])
+    grants = {**second.reader.grants, **third.reader.grants}
+    assert sorted(number for number, grant in grants.items() if not grant.is_clean) == lost
+    # When the quorum is lost
+    second.stop()
+    until(lambda: third.keeper.is_cut_off)
+    assert len(third.keeper.numbers) == 3
+    assert not third.keeper.leave(LEASE_S)
+    assert third.keeper.numbers == []
