@@ -5,14 +5,22 @@ from __future__ import annotations
 import queue
 import time
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import PRODUCER_QUEUE_RECORDS_MAX, Answer, TaskProducer
+from quorate.cluster.kafka.writing.partitioner import TOGETHER, partition_of
+from quorate.cluster.kafka.writing.producer import (
+    PRODUCER_QUEUE_RECORDS_MAX,
+    Answer,
+    TaskProducer,
+    whole_topics_consumer,
+)
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.topics import PARTITIONS
 
 pytestmark = pytest.mark.integration
 
@@ -76,3 +84,18 @@ def test_a_full_queue_refuses_what_is_too_much_at_once(lonely: TaskProducer) -> 
     refused = heard.get(timeout=WITHIN_S)
     assert {reason for _, reason in refused} == {"the node's Kafka producer queue is full"}
     assert [place for place, _ in refused] == [PRODUCER_QUEUE_RECORDS_MAX + n for n in range(3)]
+
+
+def test_the_first_records_of_a_new_topic_go_to_the_partitions_of_their_keys(
+    producer: TaskProducer, kafka: str, topic_prefix: str
+) -> None:
+    topic, keys = f"{topic_prefix}.tasks", [encode_key(key) for key in range(1, 41)]
+    ensure_topics(kafka, [topic])
+    assert set(producer.produce_many([(topic, key, b"value") for key in keys], timeout_s=WITHIN_S)) == {None}
+    with closing(whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)) as consumer:
+        found = {record.key(): record.partition() for record in consumer.consume(len(keys), WITHIN_S)}
+    assert found == {key: partition_of(key, TOGETHER, PARTITIONS) for key in keys}
+
+
+def test_a_task_that_waits_for_the_partition_count_fails_after_the_timeout(lonely: TaskProducer) -> None:
+    assert lonely.produce_many([("some", encode_key(1), b"value")], timeout_s=WITHIN_S) == ["Local: Message timed out"]

@@ -251,15 +251,17 @@ class LogScanner:
         return any(log.saved.is_busy for log in logs)
 
     def _on_commit(self, error: KafkaError | None, parts: Sequence[TopicPartition]) -> None:
+        failed: dict[str, list[int]] = {}
         for part in parts:
             if (failure := part.error if part.error is not None else error) is not None:
-                _log.warning(
-                    "commit_repeated topic=%s partitions=%s why=%s", part.topic, [part.partition], failure.str()
-                )
+                failed.setdefault(part.topic, []).append(part.partition)
                 self._hear(failure)
             elif (log := self._owned.logs.get((part.topic, part.partition))) is not None:
                 log.saved.confirm(part.offset, part.metadata or "")
-                self._keeper_errors.clear()
+        for topic, numbers in failed.items():
+            _log.warning("commit_repeated topic=%s partitions=%s", topic, numbers)
+        if not failed:
+            self._keeper_errors.clear()
 
     def _hear(self, error: KafkaError) -> None:
         if error.code() in MISSING:

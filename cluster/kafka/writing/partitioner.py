@@ -1,9 +1,8 @@
-"""Which partition a record goes to: always the same one for a key, and keys that were drawn together go together (pure).
+"""Chooses the partition of a record: always the same one for a key, and the same one for neighboring keys.
 
-A broker takes the requests of one connection one after the other, and the client library makes one request a partition. The three tasks
-of a small submit would cost three trips where they hash to three partitions: that was a third of the time until a task started. Keys are
-drawn in blocks, so four neighbours share a partition here, and the next four go as far away as can be. Tasks of the long lanes are spread
-one by one: of few long ones each should find a node of its own.
+The client library sends one request per partition, and a broker handles the requests of a connection in order. A small
+submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so four
+consecutive keys share a partition. The long lanes of legacy topics are spread key by key, as earlier versions expect.
 """
 
 from __future__ import annotations
@@ -19,7 +18,8 @@ KEY_BYTES = 8
 
 
 def keys_together(topic: str) -> int:
-    return 1 if any(lane in topic for lane in _LONG) else TOGETHER
+    """Return how many consecutive keys share a partition of this topic."""
+    return 1 if not topic.endswith(".tasks") and any(lane in topic for lane in _LONG) else TOGETHER
 
 
 def partition_of(key: bytes, together: int, partitions: int) -> int:

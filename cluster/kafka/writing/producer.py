@@ -1,22 +1,21 @@
-"""The client library of Kafka: producer, readers and the in-process broker (the one shell that imports it).
-
-Everything here speaks plain values; errors become `quorate.cluster.values.errors.Unavailable` or sentences.
-"""
+"""Produces records, with one answer for each. Also has a reader of whole topics and the in-process broker."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
-from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
+from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, keys_together, partition_of
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
@@ -25,12 +24,26 @@ PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the library waits so long for more records: thrice the rate when many are sent
 PROMPT_LINGER_MS = 0.0  # when a caller waits for one: a third of the time until it has started elsewhere
 TOPICS_EVERY_S = 60.0  # partitions may be added by hand
-TOPICS_WITHIN_S = 1.0  # acknowledgements wait so long, when no broker answers anyway
+TOPICS_WITHIN_S = 1.0  # acknowledgments are delayed by this long when no broker answers
+TOPIC_WITHIN_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
+QUEUE_FULL = "the node's Kafka producer queue is full"
 
 _log = logging.getLogger(__name__)
 
 Record = tuple[bytes, bytes]  # key, value
 Answer = tuple[int, str | None]  # place of a record, None or the reason why it was not stored
+
+
+class _Held(NamedTuple):
+    """The arguments of a `send` that waits for its topic's partition count, until `deadline`."""
+
+    topic: str
+    records: Sequence[Record]
+    on_answers: Callable[[list[Answer]], None]
+    deadline: float
+
+    def fail(self, reason: str) -> None:
+        self.on_answers([(place, reason) for place in range(len(self.records))])
 
 
 class TaskProducer:
@@ -58,8 +71,11 @@ class TaskProducer:
         }
         access = KafkaAccess.of(kafka)
         self._producer = Producer(access.client(own | {"error_cb": Refusals(access, log_refusal)}))
-        self._partitions: dict[str, int] = {}  # of each topic, once its thread has looked
-        self._seen: dict[str, int] = {}  # when it looked last
+        self._partitions: dict[str, int] = {}  # the partition count in use for each topic
+        self._seen: dict[str, int] = {}  # the counts that Kafka reported last
+        self._held: list[_Held] = []
+        self._held_records, self._held_lock = 0, threading.Lock()
+        self._timeout_s, self._patience_s = timeout_s, TOPICS_WITHIN_S
         self._answered: set[_Sent] = set()  # of the poll that runs; only its thread touches it
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._poll, name=f"{name}-producer", daemon=True)
@@ -72,10 +88,18 @@ class TaskProducer:
         on_answers: Callable[[list[Answer]], None],
         chosen: int | None = None,
     ) -> None:
-        """`on_answers` gets (place in `records`, None or why it was not stored) once for each record, in one call or several. `chosen`: the
-        partition; None: those of their keys."""
-        sent = _Sent(on_answers, self._answered)
+        """Queue records without waiting. Task keys are held back until the topic's partition count is known.
+
+        Args:
+            topic: The topic.
+            records: The keys and values.
+            on_answers: Receives one answer per record, in one call or several.
+            chosen: The partition, or None to derive it from each key.
+        """
         together, partitions = keys_together(topic), self._partitions.get(topic, 0)
+        if not partitions and chosen is None and any(len(key) == KEY_BYTES for key, _ in records):
+            return self._hold(_Held(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
+        sent = _Sent(on_answers, self._answered)
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
         for place, (key, value) in enumerate(records):
             partition = partition_of(key, together, partitions) if partitions else -1
@@ -129,6 +153,7 @@ class TaskProducer:
     def stop(self, timeout_s: float = 5.0) -> None:
         self._stopping.set()
         self._thread.join(timeout_s)
+        self._send_held(min(timeout_s, TOPICS_WITHIN_S), math.inf)
         self._producer.flush(timeout_s)
         self._hand_over()
 
@@ -138,17 +163,52 @@ class TaskProducer:
             if time.monotonic() >= look_at:
                 look_at = time.monotonic() + TOPICS_EVERY_S
                 self._look_at_topics()
+            if self._held:
+                self._send_held(self._patience_s, time.monotonic())
             self._producer.poll(0.1)
             self._hand_over()
 
     def _look_at_topics(self) -> None:
-        """Until the first look, a moment after the start, the library chooses partitions; and where a topic is new. Partitions that were
-        added are used from the second look on: by then somebody reads them."""
+        """Refresh the partition counts. Added partitions are used from the second look on, when they have an owner."""
         with contextlib.suppress(KafkaException):
             topics = self._producer.list_topics(timeout=TOPICS_WITHIN_S).topics
-            seen = {name: len(topic.partitions) for name, topic in topics.items()}
-            self._partitions = {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
-            self._seen = seen
+            seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
+            self._partitions |= {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
+            self._seen |= seen
+
+    def _hold(self, held: _Held) -> None:
+        """The library's partitioner differs from ours, so using it would put one key into two partitions."""
+        with self._held_lock:
+            if has_room := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
+                self._held.append(held)
+                self._held_records += len(held.records)
+        if not has_room:
+            held.fail(QUEUE_FULL)
+
+    def _send_held(self, timeout_s: float, now: float) -> None:
+        """Ask for the missing partition counts. Send the held records, or fail those whose deadline is before `now`."""
+        errors: dict[str, KafkaError] = {}
+        with self._held_lock:
+            topics = {held.topic for held in self._held} - self._partitions.keys()
+        try:
+            for topic in topics:
+                found = self._producer.list_topics(topic, timeout=timeout_s).topics[topic]
+                if found.partitions:
+                    self._partitions[topic] = self._seen[topic] = len(found.partitions)
+                elif found.error is not None:
+                    errors[topic] = found.error
+        except KafkaException:
+            self._patience_s = min(2 * self._patience_s, TOPIC_WITHIN_MAX_S)
+        with self._held_lock:
+            waiting, self._held, self._held_records = self._held, [], 0
+        for held in waiting:
+            error = errors.get(held.topic)
+            if held.topic in self._partitions:
+                self.send(held.topic, held.records, held.on_answers)
+            elif now >= held.deadline or (error is not None and error.code() not in MOVES):
+                held.fail((KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error).str())
+            else:
+                self._hold(held)
 
     def _hand_over(self) -> None:
         answered = list(self._answered)
@@ -179,11 +239,11 @@ class _Sent:
 def _reason(error: object) -> str:
     """What the library says of a record that it did not even queue."""
     if isinstance(error, BufferError):
-        return "the node's Kafka producer queue is full"
+        return QUEUE_FULL
     if isinstance(error, KafkaException):
         error = error.args[0]
     if isinstance(error, KafkaError):
-        return "the node's Kafka producer queue is full" if error.name() == "_QUEUE_FULL" else error.str()
+        return QUEUE_FULL if error.name() == "_QUEUE_FULL" else error.str()
     return str(error)
 
 
