@@ -14,7 +14,7 @@ from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.values.envelope import decode_key, encode_key
+from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.log_events import Fetched, Leaving, LogEvent, Opened, Progress, Reread, Scanned
 from quorate.cluster.values.log_record import header_of
 from quorate.cluster.values.ownership import Grant
@@ -97,7 +97,7 @@ class ScannedLog:
 
     def keys(self, opened: Opened | None = None) -> list[int]:
         batches = [each for each in self.of(Scanned) if opened is None or each.partition == opened.partition]
-        return [decode_key(key) for each in batches for group in each.groups for key in group.keys]
+        return [int.from_bytes(key, "big") for each in batches for group in each.groups for key in group.keys]
 
     def await_keys(self, count: int, opened: Opened | None = None) -> list[int]:
         until(lambda: len(self.keys(opened)) >= count)

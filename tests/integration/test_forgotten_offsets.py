@@ -11,7 +11,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import task_topics
+from quorate.cluster.values.topics import tasks_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -41,7 +41,7 @@ def test_new_work_starts_within_seconds_and_nothing_runs_again(
             client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 120)
         before.down()
         lag, deadline = (
-            LagReader(kafka, {topic: [topic] for topic in task_topics(topic_prefix)}),
+            LagReader(kafka, {tasks_topic(topic_prefix): [tasks_topic(topic_prefix)]}),
             time.monotonic() + 120,
         )
         while sum(lag.read().values()) < DONE:

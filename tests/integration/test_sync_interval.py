@@ -7,6 +7,7 @@ import signal
 import time
 import uuid
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import psutil
@@ -16,7 +17,7 @@ from confluent_kafka import Consumer, TopicPartition
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import PARTITIONS, task_topics
+from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -40,16 +41,19 @@ def is_alive(pid: int) -> bool:
 
 
 def committed(kafka: str, prefix: str) -> int:
-    """Over all task topics."""
-    total = 0
-    for topic in task_topics(prefix):
-        reader = Consumer({"bootstrap.servers": kafka, "group.id": topic})
-        try:
-            parts = [TopicPartition(topic, number) for number in range(PARTITIONS)]
-            total += sum(max(place.offset, 0) for place in reader.committed(parts, timeout=10))
-        finally:
-            reader.close()
-    return total
+    """Return the sum of the task topic's committed offsets."""
+    topic = tasks_topic(prefix)
+    with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as reader:
+        parts = [TopicPartition(topic, number) for number in range(PARTITIONS)]
+        return sum(max(place.offset, 0) for place in reader.committed(parts, timeout=10))
+
+
+def stored(kafka: str, prefix: str) -> int:
+    """Return the number of records in the task topic, including checkpoints."""
+    topic = tasks_topic(prefix)
+    with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as reader:
+        parts = [TopicPartition(topic, number) for number in range(PARTITIONS)]
+        return sum(reader.get_watermark_offsets(part, timeout=10)[1] for part in parts)
 
 
 def test_what_was_done_is_committed_behind_a_flush_and_known_after_all_nodes_were_killed(
@@ -73,7 +77,7 @@ def test_what_was_done_is_committed_behind_a_flush_and_known_after_all_nodes_wer
             ]
             client.wait(keys, WITHIN_S)
             # Then
-            until(lambda: committed(kafka, prefix) == len(keys), "all offsets are committed")
+            until(lambda: len(keys) <= committed(kafka, prefix) == stored(kafka, prefix), "all offsets are committed")
             # When
             for node in nodes:
                 os.kill(node["pid"], signal.SIGKILL)

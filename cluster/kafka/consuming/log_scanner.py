@@ -225,8 +225,8 @@ class LogScanner:
         except KafkaException as error:
             _log.info("partitions_not_opened topic=%s why=%s", topic, error)
             self._retry_s |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
-            self._hear(error.args[0])
-            return
+            self._scan.missing.set()  # a deleted topic can also show as a timeout
+            return self._hear(error.args[0])
         self._rereader.drop_read_ahead()
         for number, opening in openings.items():
             self._owned.open((topic, number), grants[number], opening)

@@ -26,6 +26,7 @@ SCAN_PROPERTIES = {
     "fetch.wait.max.ms": 100,  # the first fetch of a new partition waits for the one that is in flight
     "queued.min.messages": 20_000,
     "queued.max.messages.kbytes": 8_192,
+    "topic.metadata.propagation.max.ms": 1_000,  # how long the library conceals that a topic was deleted
 }
 POLL_S = 0.05  # a record ends the wait immediately, but a newly opened partition does not
 IDLE_S = 1.0

@@ -9,7 +9,8 @@ import pytest
 
 from quorate.cluster.kafka.writing.partitioner import TOGETHER, keys_together, partition_of
 from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.topics import LANES, task_topic
+from quorate.cluster.values.legacy_topics import lane_topic
+from quorate.cluster.values.topics import LANES, tasks_topic
 
 pytestmark = pytest.mark.unit
 
@@ -31,8 +32,9 @@ def test_keys_at_any_stride_meet_all_partitions_evenly(stride: int, partitions: 
 
 
 def test_only_tasks_of_long_lanes_are_spread_one_by_one() -> None:
-    alone = {lane for lane in LANES if keys_together(task_topic("shop.long", lane, "normal")) == 1}
+    alone = {lane for lane in LANES if keys_together(lane_topic("shop.long", lane, "normal")) == 1}
     assert alone == {"cpu-long", "io-long"}
+    assert keys_together(tasks_topic("shop.cpu-long.eu")) == TOGETHER
 
 
 def test_of_three_long_tasks_each_has_a_partition_of_its_own() -> None:
