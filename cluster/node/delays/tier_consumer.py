@@ -11,11 +11,11 @@ import math
 import time
 from collections.abc import Collection, Sequence
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Message, TopicPartition
 
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.resumed_places import ResumedPlaces
-from quorate.cluster.kafka.writing.producer import QUIET
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.records import PartitionId
 from quorate.cluster.values.topics import delay_group, delay_topics
@@ -27,14 +27,8 @@ RETRY_S = 0.5
 ANSWERED_WITHIN_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
-SETTINGS = QUIET | {
-    "auto.offset.reset": "earliest",
-    "enable.auto.commit": False,
-    "enable.auto.offset.store": False,
-    "session.timeout.ms": 6_000,  # how long a commit, and so `close`, waits for the group's coordinator
-    "reconnect.backoff.max.ms": 1_000,
-    "fetch.error.backoff.ms": 100,
-    "fetch.queue.backoff.ms": 10,
+PROPERTIES = {
+    "auto.offset.reset": "earliest",  # `LogWatch` detects a truncated log
     # Partitions are paused often, which discards what was read ahead.
     "queued.min.messages": 10_000,
     "queued.max.messages.kbytes": 1_024,
@@ -50,8 +44,8 @@ class TierConsumer:
     """For one thread. `counts` has the partition count of each tier, and is empty until Kafka has reported them."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str) -> None:
-        own = {"group.id": delay_group(prefix), "client.id": name, "on_commit": self._on_commit}
-        self._consumer = Consumer(KafkaAccess.of(kafka).client(SETTINGS | own))
+        own = {"client.id": name, "on_commit": self._on_commit}
+        self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | own)
         self._topics = list(delay_topics(prefix))
         self._resumed, self.errors = ResumedPlaces(self._consumer), ReaderErrors("delay")
         self.counts: dict[str, int] = {}
