@@ -144,7 +144,7 @@ class _Waiting(NamedTuple):
 
 
 class DelayFlow:
-    """`executed(keys)`: which of them stand in the executed set."""
+    """The state of the owned tier partitions. `executed(keys)` returns whether each key has been executed."""
 
     def __init__(
         self, places: Routes, *, executed: Callable[[Sequence[int]], list[bool]], heap: DueHeap[_Waiting] | None = None
@@ -309,7 +309,7 @@ class DelayFlow:
             partition.window.committed = offset
 
     def _wait(self, step: MovingRecord, delayed: Delayed) -> list[Move]:
-        """Its last stretch, unless there is no task in it that this node can read; on the way here a newer one might."""
+        """Put the task into the heap. An unreadable task is dead-lettered only here, since a newer node may read it."""
         try:
             self._places.queue(delayed)
         except RecordError as error:

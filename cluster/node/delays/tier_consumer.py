@@ -41,7 +41,7 @@ _log = logging.getLogger(__name__)
 
 
 class TierConsumer:
-    """For one thread. `counts` has the partition count of each tier, and is empty until Kafka has reported them."""
+    """Not thread-safe. `counts` has the partition count of each tier, and is empty until Kafka has reported them."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str) -> None:
         own = {"client.id": name, "on_commit": self._on_commit}
