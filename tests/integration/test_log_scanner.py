@@ -189,6 +189,8 @@ def test_a_legacy_topic_is_read_from_its_old_group_until_it_is_deleted(
             log.scanner.save(Progress(opened.partition, 6))
             until(lambda: committed(kafka, topic, legacy).offset == 6)
         admin.delete_topics([legacy])[legacy].result(WITHIN_S)
+        until(lambda: legacy not in admin.list_topics(timeout=WITHIN_S).topics)
+        log.scanner.assign({0: Grant(2, is_clean=True), 1: GRANT})  # a new grant makes it list the topics early
         until(lambda: Closed(opened.partition) in log.events)
         assert log.scanner.trouble == ""
         assert legacy not in admin.list_topics(timeout=WITHIN_S).topics

@@ -271,7 +271,8 @@ class LogScanner:
 
     def _delete_finished(self) -> None:
         now = time.monotonic()
-        committed = {key: offset for key, log in self._owned.logs.items() if (offset := log.saved.committed)}
+        verified = [log for log in self._owned.logs.values() if log.anchor is None]
+        committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
         old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
         if old:
             self._deleter = RecordDeleter(self._kafka) if self._deleter is None else self._deleter[0], now

@@ -26,13 +26,14 @@ class OwnedLog:
         position: The next offset to scan.
         anchor: The offset at which fetching starts. If the record before `position` exists, it is fetched too: its
             epoch shows whether the log was truncated, and lets the client library detect later truncations.
+            None after that check.
     """
 
     def __init__(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
         self.id, self.grant_epoch = partition, grant.epoch
         self.partition = LogPartition(*partition, next(_assignments))
         self.position = opening.position
-        self.anchor = max(opening.low, opening.position - 1)
+        self.anchor: int | None = max(opening.low, opening.position - 1)
         self.is_leaving = False
         self.saved = SavedProgress(partition, opening)
 

@@ -56,8 +56,6 @@ class ReaderErrors:
         """Forget the last error, because a request has succeeded."""
         self._last = (0.0, "")
 
-    joined = clear
-
     def records(self, messages: Iterable[Message]) -> list[Message]:
         """Return the messages that are records, and note the errors among the others."""
         good: list[Message] = []

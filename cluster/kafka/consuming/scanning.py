@@ -26,7 +26,6 @@ SCAN_PROPERTIES = {
     "fetch.wait.max.ms": 100,  # the first fetch of a new partition waits for the one that is in flight
     "queued.min.messages": 20_000,
     "queued.max.messages.kbytes": 8_192,
-    "topic.metadata.propagation.max.ms": 1_000,  # how long the library conceals that a topic was deleted
 }
 POLL_S = 0.05  # a record ends the wait immediately, but a newly opened partition does not
 IDLE_S = 1.0
@@ -68,8 +67,8 @@ class Scan:
         if new is not old:
             if gone := [TopicPartition(*key) for key, log in old.items() if new.get(key) is not log]:
                 consumer.incremental_unassign(gone)
-            if added := [TopicPartition(*key, log.anchor) for key, log in new.items() if old.get(key) is not log]:
-                consumer.incremental_assign(added)
+            if added := [log for key, log in new.items() if old.get(key) is not log]:
+                consumer.incremental_assign([TopicPartition(*log.id, log.anchor or 0) for log in added])
             self._assigned = new
 
     def _handle(self, messages: Sequence[Message]) -> None:
@@ -97,7 +96,7 @@ class Scan:
             if first.offset() != log.anchor or is_replaced:
                 return self._reopen(log)
             del records[0]
-        log.anchor = -1
+        log.anchor = None
         saved.leader_epoch = max(saved.leader_epoch, last_epoch)
         if records:
             offsets, keys, values = columns_of(records)
