@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from bench.backlog import fresh_prefix
 from bench.open_loop import open_loop
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, group_consumer
+from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, whole_topics_consumer
 
 WITHIN_S = 30.0
 MOMENT = struct.Struct(">Q")  # nanoseconds of time.monotonic
@@ -48,8 +48,7 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
 @contextmanager
 def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
     """How long each record was under way, as they come."""
-    consumer = group_consumer(kafka, group=topic, name="bare")
-    consumer.subscribe([topic])
+    consumer = whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)
     trips_s: list[float] = []
     stopping = threading.Event()
 
