@@ -14,7 +14,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 
-LOOK_AGAIN_S = 0.05  # while a consumer waits: a flush that failed is begun anew
+LOOK_AGAIN_S = 0.05  # how often a waiting caller restarts a failed flush
 
 
 class FlushBarrier:
@@ -27,7 +27,7 @@ class FlushBarrier:
         self._is_under_way = False
 
     def ticket(self) -> int:
-        """Of the next flush that begins: it covers all that was completed before this call."""
+        """Return the number of the next flush to start, which covers every task completed before this call."""
         if self._start is None:
             return 0
         with self._changed:
@@ -59,7 +59,7 @@ class FlushBarrier:
     def _begin(self) -> int:
         assert self._start is not None
         with self._changed:
-            if self._is_under_way:  # by another thread meanwhile: it may have begun before what is asked about
+            if self._is_under_way:  # another thread started a flush, possibly too early for this caller
                 return self._begun + 1
             self._begun += 1
             self._is_under_way = True

@@ -23,7 +23,7 @@ class LeaderEpochs:
             self._begun.append((first, epoch))
 
     def before(self, offset: int) -> int:
-        """Of the record before `offset`, below which nothing is asked for any more."""
+        """Return the epoch of the record before `offset`, and forget the epochs of earlier records."""
         while len(self._begun) > 1 and self._begun[1][0] < offset:
             self._begun.popleft()
         return self._begun[0][1] if self._begun and self._begun[0][0] < offset else UNKNOWN

@@ -17,12 +17,12 @@ class LogWatch:
         self._epochs: dict[Place, LeaderEpochs] = {}
 
     def begin(self, place: Place, offset: int, epoch: int) -> None:
-        """What was committed, by whoever had the partition before."""
+        """Start from the offset and epoch that the previous owner committed."""
         if offset > 0 and epoch >= 0:
             self._seen[place] = epoch, offset
 
     def is_shorter(self, place: Place, offset: int, epoch: int | None) -> bool:
-        """Of the next record that was read. True once for each time that the log became shorter."""
+        """Note the next record that was read. Return true once for each truncation."""
         if epoch is None or epoch < 0:  # a broker that does not tell
             return False
         last_epoch, end = self._seen.get(place, (epoch, offset))

@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class ResumedPlaces:
-    """Of one consumer, for its own thread."""
+    """Checks the newly assigned partitions of one consumer, in that consumer's thread."""
 
     def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
@@ -66,7 +66,7 @@ class ResumedPlaces:
     def _seek(self, part: TopicPartition) -> bool:
         try:
             self._consumer.seek(part)
-        except KafkaException as error:  # its assignment is over, which will be heard of soon
+        except KafkaException as error:  # the partition is no longer assigned
             _log.info("place_not_sought", extra={"part": str(part), "error": str(error)})
             return False
         return True

@@ -23,7 +23,7 @@ def keys_together(topic: str) -> int:
 
 
 def partition_of(key: bytes, together: int, partitions: int) -> int:
-    """-1, the library's own choice, for what is no key of ours."""
+    """Return the partition of a task key. For any other key return -1, which lets the client library choose."""
     if len(key) != KEY_BYTES:
         return -1
     spread = int.from_bytes(key, "big") // together * _GOLDEN & _BITS_64

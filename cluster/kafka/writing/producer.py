@@ -256,7 +256,7 @@ def read_place(message: Message) -> tuple[str, int, int]:
 
 
 def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> Consumer:
-    """A reader of everything in `topics`, from the beginning on and for ever, in no group. Raises `Unavailable`."""
+    """Return a consumer that is assigned all partitions of `topics`, from their start. Raises `Unavailable`."""
     own = QUIET | {
         "group.id": "unused",
         "auto.offset.reset": "earliest",  # where records were deleted meanwhile
