@@ -1,7 +1,7 @@
-"""One node: what it consists of before Kafka is reached, the order of start and of stop (shell).
+"""One node: the parts that it has before Kafka is reached, and the order of start and stop (shell).
 
-Order of start: ledger, Kafka topics, executor (its hello names the handlers), results, flow, consumers. `parts.py` builds what needs Kafka,
-and `answers.py` answers applications and operators. A part whose thread dies stops the node aloud: `failed` is set and `failure` says why.
+It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. `answers.py` serves applications and
+operators. If a part's thread dies, `failed` is set and `failure` has the reason.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ import threading
 
 from quorate.cluster.engine.members.node_news import NodeNews, encode_news
 from quorate.cluster.engine.tables.cancels import CancelsTable
+from quorate.cluster.engine.tables.cluster_version import VersionTable
+from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
@@ -29,7 +31,7 @@ from quorate.executor import Executor, Guarantee, Outcome
 from quorate.executor.errors import needs_linux
 from quorate.executor.task import LogForm
 
-LEAVE_AFTER_S = 2.0  # what runs for longer is claimed, and others read the partitions of this node meanwhile
+LEAVE_AFTER_S = 0.05  # for the executor to return its queued tasks, which then need no claim for the handover
 MARKS_WITHIN_S = 3.0  # at the end of a node: for the marks of what has run; unmarked, it would run again
 KAFKA_TRIES = 3  # each waits for a broker first
 HANDLERS_S = 300.0  # for imports and start hooks of handlers, which may load a large model
@@ -79,11 +81,12 @@ class Node(NodeAnswers):
         labels = ClusterLabels(settings.listen, failed=self.fail)
         schedules_changed = threading.Event()
         schedules, cancels = SchedulesTable(schedules_changed.set), CancelsTable()
+        version, partitions = VersionTable(), PartitionsTable()
         inbox, reports = FlowInbox(), TaskReports()
 
         def ended(outcomes: list[Outcome]) -> None:
             reports.ended(outcomes)
-            inbox.ended(outcomes)
+            inbox.put(outcomes)
 
         def done(keys: list[int]) -> None:
             reports.done(keys)
@@ -98,7 +101,7 @@ class Node(NodeAnswers):
             tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
             insecure=settings.insecure,
             joining=settings.join,
-            tables=[limits.table, labels.table, schedules, cancels],
+            tables=[limits.table, labels.table, schedules, cancels, version, partitions],
             on_failure=self.fail,
             bind=settings.bound(settings.listen),
         )
@@ -109,6 +112,7 @@ class Node(NodeAnswers):
             on_outcomes=ended,
             on_done=done,
             on_run_times=inbox.ran,
+            on_capacity=inbox.wake,
             on_progress=reports.progressed,
             guarantee=Guarantee(settings.guarantee),
             task_log=LogForm(settings.log),
@@ -123,6 +127,8 @@ class Node(NodeAnswers):
             schedules=schedules,
             schedules_changed=schedules_changed,
             cancels=cancels,
+            version=version,
+            partitions=partitions,
             inbox=inbox,
             reports=reports,
             is_stopping=self._is_stopping,
@@ -189,7 +195,7 @@ class Node(NodeAnswers):
     def stop(self, grace_s: float = 10.0) -> None:
         """Shut the node down gracefully. Further calls do nothing.
 
-        The node stops fetching tasks, lets running tasks finish, commits its offsets and leaves its consumer groups.
+        The node starts no more tasks, hands its partitions over to the other nodes, and lets running tasks finish.
 
         Args:
             grace_s: Seconds that running tasks get to finish.
@@ -199,13 +205,12 @@ class Node(NodeAnswers):
                 return
             self._is_stopping.set()
         core, parts = self._core, self._parts
-        if parts is not None:
-            parts.stop_taking()
-        core.handlers.stop()
         if parts is not None and parts.is_started:
             parts.stop_deciding()
+        core.handlers.stop()
+        if parts is not None and parts.is_started:
             core.labels.stop()
-            leaving = threading.Timer(LEAVE_AFTER_S, parts.leave_groups)
+            leaving = threading.Timer(LEAVE_AFTER_S, parts.hand_over)
             leaving.start()
             core.executor.stop(grace_s)
             leaving.cancel()

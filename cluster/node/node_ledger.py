@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from quorate.consensus import ConsensusError, KeyService, Outcome
+from quorate.consensus import ConsensusError, KeyService
 
 CANCEL_S = 5.0
 
@@ -28,11 +26,3 @@ class NodeLedger:
     def outcome_of(self, key: int) -> str:
         """Return the key's outcome, or "" if it has not been executed."""
         return self._keys.outcome(key) or ""
-
-    def cancel(self, keys: Sequence[int]) -> bool:
-        """Mark the keys as cancelled, and return whether that was confirmed."""
-        try:
-            self._keys.execute(list(keys), outcome=Outcome.CANCELLED, timeout_s=CANCEL_S)
-        except (ConsensusError, TimeoutError):
-            return False
-        return True

@@ -1,6 +1,6 @@
-"""The parts of a node that speak with Kafka, each built when what it needs is there (shell).
+"""Constructs, starts and stops the parts of a node that need Kafka (shell).
 
-Read `Parts.__init__` from top to bottom to see which part knows which.
+Read `Parts.__init__` from top to bottom to see which part depends on which.
 """
 
 from __future__ import annotations
@@ -10,14 +10,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from quorate.cluster.engine.parked.parked_copies import standings
 from quorate.cluster.engine.tables.cancels import CancelsTable
+from quorate.cluster.engine.tables.cluster_version import VersionTable
+from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.eviction import Evictor
-from quorate.cluster.kafka.lane_consumer import LaneConsumer
-from quorate.cluster.kafka.member_names import member_name
-from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, delay_consumer, group_consumer
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
 from quorate.cluster.node.answers import AnswerParts
 from quorate.cluster.node.code.handlers import NodeHandlers
 from quorate.cluster.node.code.labels import ClusterLabels
@@ -29,6 +28,7 @@ from quorate.cluster.node.delays.scheduler import Scheduler
 from quorate.cluster.node.delays.schedules import Schedules
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.housekeeping import Housekeeping
 from quorate.cluster.node.limits.changes import OperatorChanges
@@ -38,6 +38,8 @@ from quorate.cluster.node.limits.tenant_leases import TenantLeases
 from quorate.cluster.node.members.drain import Drain
 from quorate.cluster.node.members.last_will import LastWill
 from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.members.partition_keeper import PartitionKeeper
+from quorate.cluster.node.members.upgrade import Upgrade, has_legacy_topics, may_have_old_nodes
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
 from quorate.cluster.node.node_ledger import NodeLedger
 from quorate.cluster.node.outcomes.cancels import Cancels
@@ -51,32 +53,23 @@ from quorate.cluster.node.outcomes.settled_records import SettledRecords
 from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
 from quorate.cluster.node.outcomes.task_reports import TaskReports
 from quorate.cluster.node.outcomes.tasks import NodeTasks
-from quorate.cluster.node.parked_reader import ParkedReader
 from quorate.cluster.node.submitting.backlog import Backlog
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicsOwner
 from quorate.cluster.node.views import NodeViews
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import (
-    LANES,
-    QUEUES,
-    all_groups,
-    dead_topic,
-    delay_group,
-    parked_topic,
-    results_topic,
-    task_topic,
-    task_topics,
-)
+from quorate.cluster.values.topics import dead_topic, results_topic
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee
 
 FLUSH_S = 2.0
+LEAVE_S = 6.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Core:
-    """What a node has before it reaches Kafka. `failed(error)`: a part's thread has died."""
+    """The parts that a node has before it reaches Kafka. `failed(error)` is called when a part's thread dies."""
 
     settings: NodeSettings
     keys: KeyService
@@ -87,6 +80,8 @@ class Core:
     schedules: SchedulesTable
     schedules_changed: threading.Event
     cancels: CancelsTable
+    version: VersionTable
+    partitions: PartitionsTable
     inbox: FlowInbox
     reports: TaskReports
     is_stopping: threading.Event
@@ -95,7 +90,7 @@ class Core:
 
 
 class Parts:
-    """`stop_taking`, `stop_deciding` and `stop` in this order, the executor ends before the last. `answers`: those that are asked."""
+    """To stop, call `stop_deciding`, stop the executor and `hand_over` concurrently, and then call `stop`."""
 
     def __init__(self, core: Core) -> None:
         self.is_started = False
@@ -106,84 +101,42 @@ class Parts:
         is_lazy = SyncMode(settings.sync) is SyncMode.INTERVAL
         flushes = FlushBarrier(partial(keys.flush_future, timeout_s=FLUSH_S) if is_lazy else None)
 
-        # To Kafka: in bulk, one by one, and what all replicas must have.
+        has_legacy = has_legacy_topics(settings)
+        self._upgrade = upgrade = Upgrade(keys, core.version, has_legacy and may_have_old_nodes(settings), failed)
+
+        # Producers for bulk submits, for single submits, and for records that all replicas must acknowledge.
         producer = TaskProducer(kafka, acks=settings.acks, name="tasks")
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
         safe = TaskProducer(kafka, acks="all", name="results")
         self._producers = (producer, prompt, safe)
 
-        # The way of a task: consumers -> flow -> executor -> flow -> results, marks, offsets.
+        # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
         notes = RunNotes(is_kept=settings.history_mb > 0)
-        self._flow = FlowThread(
-            prefix,
-            keys,
-            executor,
-            safe,
-            core.cancels,
-            core.inbox,
-            notes,
-            failed=failed,
-            room=partial(limits.room, executor),
-            rules=limits.rules,
-            lane_of=lane_for,
-            guarantee=guarantee,
-            node=settings.name,
-            directory=others.directory,
+        context = FlowContext(
+            settings=settings,
+            keys=keys,
+            executor=executor,
+            limits=limits,
+            labels=core.labels,
+            others=others,
+            cancels=core.cancels,
         )
-        group = sorted({settings.listen, *settings.peers})
-        rank, topics = group.index(settings.listen), task_topics(prefix)
-        self._consumers = [
-            LaneConsumer(
-                group_consumer(
-                    kafka,
-                    group=topic,
-                    name=member_name(settings.name, rank, len(group), topics.index(topic), len(topics)),
-                ),
-                lane,
-                queue,
-                topic,
-                inlet=self._flow,
-                barrier=ledger.barrier,
-                flushes=flushes,
-                failed=failed,
-            )
-            for lane in LANES
-            for queue in QUEUES
-            for topic in [task_topic(prefix, lane, queue)]
-        ]
+        self._scanner = scanner = LogScanner(kafka, prefix, core.inbox, flushes, producer=safe, failed=failed)
+        self._flow = flow = FlowThread(context, scanner, safe, core.inbox, notes, failed=failed)
         self._delayer = Delayer(
-            delay_consumer(kafka, group=delay_group(prefix), name=settings.name),
-            safe,
-            kafka,
-            prefix,
-            inlet=self._flow,
-            barrier=ledger.barrier,
-            lane_for=lane_for,
-            executed=keys.executed,
-            claims=keys.claims,
-            flushes=flushes,
+            kafka, prefix, safe, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
+        )
+        self._keeper = PartitionKeeper(
+            settings.listen,
+            keys,
+            core.partitions,
+            core.version,
+            scanner,
+            [self._delayer],
+            is_new_cluster=not has_legacy,
             failed=failed,
         )
-        self._parked = ParkedReader(
-            group_consumer(kafka, group=parked_topic(prefix), name=settings.name),
-            safe,
-            kafka,
-            prefix,
-            notes,
-            rules=limits.rules,
-            lane_for=lane_for,
-            executed=keys.executed,
-            standings=partial(standings, keys),
-            doubts_ended=keys.doubts_ended,
-            cancel=ledger.cancel,
-            barrier=ledger.barrier,
-            flushes=flushes,
-            failed=failed,
-            handlers=lambda: {*executor.handlers, *others.directory().reached()},
-            shares=keys.shares,
-        )
-        groups = [*(each.membership for each in self._consumers), self._delayer.membership, self._parked.membership]
-        self._drain = Drain(settings.listen, limits.state, keys, executor, self._flow, groups)
+        self._drain = Drain(settings.listen, limits.state, keys, executor, flow, self._keeper)
         self._results = ResultReader(
             kafka,
             results_topic(prefix),
@@ -199,7 +152,7 @@ class Parts:
             settings, keys, safe, confirmed=self._begin_upkeep, begin=self._begin_to_read, failed=failed
         )
 
-        # What applications and operators ask.
+        # Requests of applications and operators.
         submits = Submits(
             prefix,
             keys,
@@ -212,15 +165,17 @@ class Parts:
             max_backlog_s=limits.max_backlog_s,
             directory=others.directory,
             rules=limits.rules,
+            writes_task_log=upgrade.writes_task_log,
             may_draw=self._owner.is_ours.wait,
         )
         self._history = TaskHistory(kafka, prefix, producer, notes, node=settings.name, is_kept=settings.history_mb > 0)
         delays = DelayLookup(kafka, prefix)
         dead = DeadTasks(kafka, prefix, keys, self._results, submits, safe)
-        doubts = Doubts(kafka, prefix, keys)
-        changes = OperatorChanges(keys, limits)
+        stored = StoredTasks(kafka, prefix)
+        doubts = Doubts(keys, stored, flow.envelope)
+        changes = OperatorChanges(keys, limits, core.version)
         missing = MissingHandlers(
-            others, changes, own=executor.handlers, rules=limits.rules, seen=lambda: self._parked.seen
+            others, changes, own=executor.handlers, rules=limits.rules, seen=submits.cluster_backlog
         )
         runs = NodeRuns(
             settings.name, executor, submitted=submits.taken, retried=self._flow.retried, dead=self._flow.died
@@ -238,7 +193,6 @@ class Parts:
             is_stopping=core.is_stopping,
             loss=lambda: self._owner.loss,
         )
-        stored = StoredTasks(kafka, prefix, committed=lambda: self._backlog.committed)
         self.answers = AnswerParts(
             keys=keys,
             submits=submits,
@@ -270,9 +224,9 @@ class Parts:
                 limits.state,
                 core.labels.table,
                 why_not_ready=core.why_not_ready,
-                counted=(self._flow, submits, dead, doubts, self._scheduler, self._parked, missing, self._history),
-                consumers=self._consumers,
-                stored=lambda: self._backlog.own,
+                counted=(self._flow, submits, dead, doubts, self._scheduler, scanner, missing, self._history),
+                summary=lambda: flow.summary,
+                lane_for=lane_for,
                 drain=self._drain,
                 loss=lambda: self._owner.loss,
             ),
@@ -280,12 +234,24 @@ class Parts:
             changes=changes,
             handlers=core.handlers,
             missing=missing,
+            upgrade=upgrade,
             schedules=Schedules(keys, core.schedules, submits),
         )
 
-        # What goes on beside it.
+        # Background work.
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
-        self._evictor = Evictor(kafka, all_groups(prefix), away=ledger.away, name_of=ledger.name_of, failed=failed)
+        settled = SettledRecords(
+            kafka, dead_topic(prefix), outcome_of=ledger.outcome_of, is_settled=self._results.is_settled
+        )
+        self._topics = TopicChores(settings, keys, settled, failed=failed)
+        backlog = Backlog(
+            submits,
+            others,
+            own=executor.handlers,
+            rules=limits.rules,
+            lane_for=lane_for,
+            partition_count=lambda: scanner.task_partitions,
+        )
         self._housekeeping = Housekeeping(
             settings,
             limits,
@@ -293,9 +259,9 @@ class Parts:
             executor,
             others,
             self._flow,
-            self._consumers,
             core.reports,
-            missing,
+            backlog,
+            self._topics,
             chores=(
                 self._drain.look,
                 doubts.watch,
@@ -309,71 +275,51 @@ class Parts:
             failed=failed,
         )
 
-        self._totals = SharedTotals(limits, keys, executor, failed=failed)
-        self._tenants = TenantLeases(self._flow.tenants, keys, failed=failed)
-        settled = SettledRecords(
-            kafka, dead_topic(prefix), outcome_of=ledger.outcome_of, is_settled=self._results.is_settled
-        )
-        self._backlog = Backlog(
-            settings, keys, others, self._consumers, submits, settled, loads=self._housekeeping.loads, failed=failed
-        )
+        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)
+        self._tenants = TenantLeases(flow, keys, failed=failed)
 
     def start(self) -> None:
         self.is_started = True
-        self._drain.look()  # it may have been drained in its last life
-        self._flow.start(self._consumers, self._delayer.complete)
-        for part in (self._housekeeping, self._totals, self._tenants, self._owner):
+        self._drain.look()  # the node may have been drained before it restarted
+        self._flow.start(self._delayer, self._keeper)
+        for part in (self._upgrade, self._housekeeping, self._totals, self._tenants, self._owner):
             part.start()
 
     def _begin_upkeep(self) -> None:
-        """Start the parts that change topic settings, delete or write records, or evict consumers."""
-        for part in (self._results, self._backlog, self._evictor, self._scheduler):
+        """Start the parts that change topic settings, or delete or write records."""
+        for part in (self._results, self._topics, self._scheduler):
             part.start()
 
     def _begin_to_read(self, lost_below: int) -> None:
         self._flow.lose_ledger(lost_below)
-        for consumer in self._consumers:
-            consumer.start()
-        self._parked.start()
-        self._delayer.start()
+        for part in (self._scanner, self._delayer, self._keeper):
+            part.start()
 
     def trouble(self) -> str:
-        """Why Kafka gives this node nothing, "" if it may."""
+        """Return why this node cannot get tasks from Kafka, or "" if it can."""
         if self._owner.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
-        return next(filter(None, (consumer.trouble for consumer in self._consumers)), "")
-
-    def stop_taking(self) -> None:
-        self._owner.stop()
-        for consumer in self._consumers:
-            consumer.stop_fetching()
+        if not self._owner.is_ours.is_set():
+            return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
+        return self._scanner.trouble or self._delayer.trouble or self._keeper.trouble
 
     def stop_deciding(self) -> None:
-        """Before the executor ends: nothing is offered to it any more, and nothing asks it."""
-        for part in (
-            self._scheduler,
-            self._parked,
-            self._delayer,
-            self._evictor,
-            self._backlog,
-            self._totals,
-            self._tenants,
-            self._housekeeping,
-        ):
-            part.stop()
+        """Stop the parts that use the executor, and offer it no more tasks."""
         self._flow.stop_running()
+        for part in (self._owner, self._upgrade, self._scheduler, self._totals, self._tenants, self._housekeeping):
+            part.stop()
 
-    def leave_groups(self) -> None:
-        for consumer in self._consumers:
-            consumer.stop_soon()
-        for consumer in self._consumers:
-            consumer.stop()
+    def hand_over(self) -> None:
+        """Pass this node's partitions to the other nodes. Tasks that are still running are claimed first."""
+        self._keeper.leave(LEAVE_S)
 
     def stop(self, marks_within_s: float) -> None:
         self._flow.drain(marks_within_s)
-        self.leave_groups()
-        self._flow.stop()
-        self._results.stop()
+        self.hand_over()
+        for part in (self._delayer, self._flow, self._scanner, self._topics, self._results):
+            part.stop()
         self._history.store()
         for producer in self._producers:
             producer.stop()
+        self._owner.leave()
+        self._keeper.stop()

@@ -80,12 +80,10 @@ class Delivery:
             case instructions.StoreResults() | instructions.StoreRetry() | instructions.StoreDead():
                 self._keep(instruction, self.record)
                 return events.Kept(keys=keys)
-            case instructions.StoreCopy():  # the record itself stays queued, so no parked copy is needed
-                return events.Kept(keys=keys)
             case instructions.Run(tasks=tasks) | instructions.Check(tasks=tasks):
                 [self.pending], self.is_check = tasks, isinstance(instruction, instructions.Check)
-            case instructions.Complete():
-                pass  # there are no offsets
+            case instructions.Complete() | instructions.GiveBack():
+                pass  # there are no offsets, and an unfinished record stays queued
             case instructions.Stop() | instructions.ExecuteUnclaimed():
                 raise AssertionError(f"{instruction}: in memory every run is claimed, and the session never ends")
             case _:

@@ -18,10 +18,9 @@ from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
 from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import Retrying, last_error, to_be_claimed
+from quorate.cluster.engine.life.retry_record import Retrying, last_error
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.testing.delivery import Delivery, ToKeep
@@ -30,7 +29,8 @@ from quorate.cluster.values.envelope import decode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.history_block import EndedRun, RunState
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.records import RawRecords, RecordPlace
 from quorate.cluster.values.refusals import (
     encode_new_task,
     refuse_key,
@@ -41,7 +41,6 @@ from quorate.cluster.values.refusals import (
 )
 from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
 from quorate.cluster.values.timing import times_of
-from quorate.cluster.values.topics import DEFAULT_LANE, task_topic
 from quorate.consensus import Outcome, SingleLedger, operations
 from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
@@ -80,18 +79,7 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._died = ledger, handlers, now_ms, died
         self._retrying = Retrying(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
-        self._sorter = RecordSorter(
-            NODE,
-            terms=HandlerTerms(handlers),
-            claimed=frozenset,
-            executed=lambda keys: [False] * len(keys),
-            unwanted=frozenset,
-            rules=OperatorRules,
-            lane_of=None,
-            room=lambda _: 1,
-            handlers=handlers,
-            directory=lambda: EMPTY_DIRECTORY,
-        )
+        self._sorter = RecordSorter(HandlerTerms(handlers), frozenset(), frozenset, OperatorRules)
         self._open: dict[int, StoredTask] = {}
         self._deliveries: dict[int, Delivery] = {}
         self._unwanted: set[int] = set()
@@ -225,8 +213,9 @@ class MemoryTasks:
 
     def _read(self, task: StoredTask) -> Record:
         """Read the record as a node does. Every task is claimed: the fast path only saves work for a quorum."""
-        place = RecordPlace(DEFAULT_LANE, task.priority, task_topic(NODE, DEFAULT_LANE, task.priority), 0, 0)
-        [event] = self._sorter.events(place, [encode_key(task.key)], [to_be_claimed(task.value)], [0])
+        place = RecordPlace(QueueId(self.handler_of(task.key), priority=task.priority), NODE, 0, 0)
+        records = RawRecords(place, [encode_key(task.key)], [task.value], [0], must_claim=True)
+        [event] = self._sorter.events(records, {})
         if not isinstance(event, Arrived):
             name = self.handler_of(task.key)
             raise HandlerError(

@@ -29,9 +29,8 @@ VERSION_WITHOUT_KIND = 1
 HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
 HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
-HEADS_BEFORE_OPTIONS = HEAD_WITH_OPTIONS, HEAD_WITH_DUTIES
 RETRY_OF = "retry_of"  # option: the dead key that this task does anew
-CLAIMED = "claimed"  # option: this copy was parked by a claimed task
+CLAIMED = "claimed"  # option: the task may have started elsewhere, so it is claimed before it runs
 EXPIRES = "expires_ms"  # option, and a duty: wall clock from which on no run of it begins
 GUARANTEE = "guarantee"  # option: what the submit asked for, where the handler would not give it anyway
 ASKED = "asked"  # option of a renamed task whose attempts must not be promised less: what its submit asked for, "" for nothing
@@ -212,6 +211,11 @@ def decode_key(key: bytes | None) -> int:
     if not 0 < number <= KEY_MAX:
         raise RecordError(f"the record's key {number} is out of range")
     return number
+
+
+def keys_or_zeros(keys: Sequence[bytes]) -> Sequence[int]:
+    """Decode record keys. Anything that is not a task key becomes 0."""
+    return decode_keys(keys) or [(decode_keys([key]) or [0])[0] for key in keys]
 
 
 def decode_keys(keys: Sequence[bytes | None]) -> Sequence[int] | None:

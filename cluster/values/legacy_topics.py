@@ -24,6 +24,10 @@ def legacy_topics(prefix: str) -> list[str]:
     return [*(lane_topic(prefix, lane, priority) for lane in LANES for priority in QUEUES), prefix + PARKED_SUFFIX]
 
 
+def is_legacy(topic: str) -> bool:
+    return not topic.endswith(".tasks")
+
+
 def read_legacy(topic: str, value: bytes) -> tuple[str, str, bytes] | None:
     """Return the lane, priority and envelope of a record, or None if the topic is not one of these.
 

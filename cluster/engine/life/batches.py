@@ -5,7 +5,7 @@ Each step here takes what it can of a batch and returns the rest, which goes thr
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 from itertools import groupby, repeat
 from operator import attrgetter
 
@@ -22,7 +22,7 @@ class Batches:
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
-    def arrived(self, records: Sequence[Record], executed: Set[int]) -> Sequence[Record]:
+    def arrived(self, records: Sequence[Record]) -> Sequence[Record]:
         store = self._store
         if store.is_stopping:
             return records
@@ -32,7 +32,7 @@ class Batches:
         for record in records:
             key = record.task.key
             is_disturbed = record.after or record.retry_of or record.terms.is_always_checked
-            if is_disturbed or key < lost_below or key in known or key in executed or key in unwanted:
+            if is_disturbed or key < lost_below or key in known or key in unwanted:
                 others.append(record)
             else:
                 known[key] = record

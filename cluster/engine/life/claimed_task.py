@@ -1,7 +1,6 @@
-"""What a claimed task is made of: the record that it was read from, the terms of its handler, and where it stands.
+"""The state of a claimed task: its record, the terms of its handler, and the step that it is waiting for.
 
-A record is *claimed* when its run is settled with the ledger before it begins. `needs_claim` says which are; all others, the undisturbed
-first runs of at-least-once handlers, go the short way of `fast_path.py` and meet no consensus before they run.
+A task is *claimed* when the ledger must agree to its run before it starts. `record_sorter.py` decides which tasks are.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ class Record(NamedTuple):
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
-        released: The attempt that was released before this copy was parked. Attempts up to it are not counted as deaths.
+        released: The attempts up to this one did not end with a node death, according to the ledger.
     """
 
     task: Task
@@ -64,25 +63,17 @@ class Record(NamedTuple):
         return self.deaths >= SUSPECT_DEATHS
 
 
-def needs_claim(terms: Terms, *, after: int, is_taken_over: bool, is_marked: bool = False) -> bool:
-    """`is_taken_over`: a former owner of its partition may have begun it. `is_marked`: its envelope says that it was claimed before, as
-    that of a held record that was parked does."""
-    return terms.guarantee is not Guarantee.AT_LEAST_ONCE or after > 0 or is_marked or is_taken_over
-
-
 class State(enum.Enum):
     """What a task waits for. In each there is exactly one thing under way, so that a word which fits no state is an old one."""
 
     SUSPECTED = "waiting to run in isolation"  # without a claim
     CLAIMING = "claiming"
-    HELD = "held"  # another session has it: when it is asked again
     SETTLING = "settling"  # before a check: when it is asked
     CHECKING = "checking"
     RUNNING = "running"
     STORING_RESULT = "storing its result"
     STORING_RETRY = "storing its retry"
     STORING_DEAD = "storing it as dead"
-    STORING_COPY = "storing a copy"
     EXECUTING = "being marked"
     FAILING = "failing"
     RELEASING = "releasing"
@@ -116,7 +107,7 @@ class ClaimedTask:
     outcome: str = ""  # of the mark that is under way, or follows the dead record that is being stored
     asked: int = 0  # how often, in the present wait
     asked_since: float = 0.0
-    due: float = 0.0  # while HELD or SETTLING
+    due: float = 0.0  # while SETTLING
     error: str = ""
     is_recovered: bool = False  # the attempt before this one ended unseen
     is_resolved: bool = False  # an operator has said that none before this one had its effect
@@ -125,7 +116,6 @@ class ClaimedTask:
     is_claiming: bool = False  # while RUNNING: the claim of a run that began without one is under way
     is_unwanted: bool = False  # it is being cancelled
     is_superseded: bool = False  # of a run without a claim: another has the key by now
-    is_missing: bool = False  # while RELEASING: it cannot run here now
     pending: Ended | bytes | None = None  # the run ended before that claim was answered: how; bytes: a result
     doubles: list[Record] = field(default_factory=list)  # further records of the key
     history: deque[tuple[State, str]] = field(default_factory=lambda: deque(maxlen=HISTORY_MAX))

@@ -11,17 +11,16 @@ from collections.abc import Container, Sequence, Set
 from dataclasses import dataclass
 
 from quorate.cluster.engine.life.claimed_task import Ended, Record
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.records import Source
 from quorate.consensus import ClaimAnswer, ExecuteAnswer
 from quorate.executor import Answer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arrived:
-    """Records to be claimed, as read. `executed`: keys that the local replica shows as executed; it may lag, the claim does not."""
+    """Dispatched records that are to be claimed."""
 
     records: Sequence[Record]
-    executed: Set[int] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,16 +100,16 @@ class Endings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kept:
-    """Kafka has what was to be stored of these keys: a result, or, acknowledged by all replicas, a retry, a dead record or a copy."""
+    """Kafka has what was to be stored of these keys: a result, or, acknowledged by all replicas, a retry or a dead record."""
 
     keys: Sequence[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revoked:
-    """This assignment of a partition is over: its offsets complete no more. Its runs without a claim come as `Adopted`."""
+    """An assignment or loan is over, so none of its tasks starts any more. Its runs without a claim come as `Adopted`."""
 
-    place: RecordPlace
+    origin: tuple[Source, int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

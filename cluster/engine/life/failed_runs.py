@@ -8,11 +8,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from quorate.cluster.engine.life.claimed_task import Ended, Record
-from quorate.cluster.engine.life.fast_path_events import Ending, Forward
+from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import StoreDead, StoreRetry
-from quorate.cluster.engine.life.retry_record import PROMISED, Retrying
+from quorate.cluster.engine.life.retry_record import PROMISED, NextAttempt, Retrying, with_tenant
 from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import decode_envelope
+from quorate.cluster.values.legacy_topics import lane_topic
 from quorate.executor import Outcome, Status, fault_of
 
 ENDINGS = {
@@ -41,12 +42,12 @@ def ended_as(ending: Ending, outcome: Outcome, record: Record, retrying: Retryin
     )
 
 
-def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, now_ms: int) -> Forward:
+def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, now_ms: int) -> NextAttempt:
     """Return the record of the next attempt, and the delay topic for it."""
-    envelope = decode_envelope(record.value)
+    envelope = decode_envelope(with_tenant(record.value, record.place.queue.tenant))
     return retrying.retry(
         replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
-        record.place.priority,
+        record.place.queue.priority,
         attempt=instruction.attempt,
         after_s=instruction.after_s,
         rule=instruction.rule if instruction.is_counted else None,
@@ -60,6 +61,6 @@ def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, no
 def dead_record(instruction: StoreDead, record: Record, retrying: Retrying, now_ms: int) -> bytes:
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
     attempts = retrying.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
-    return encode_dead(
-        instruction.reason, record.value, attempts=attempts, topic=record.place.topic, classes=instruction.classes
-    )
+    queue = record.place.queue
+    value, origin = with_tenant(record.value, queue.tenant), lane_topic(retrying.prefix, queue.lane, queue.priority)
+    return encode_dead(instruction.reason, value, attempts=attempts, topic=origin, classes=instruction.classes)

@@ -1,17 +1,16 @@
-"""First, undisturbed runs of at-least-once tasks, from record to completed offset: a pure core, and the short way.
+"""The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim (pure).
 
-    Delivered -> Run -> (Done or Ran) -> Store? -> (Stored) -> Mark -> (Marked) -> Complete
-    Delivered -> Forward -> (Stored) -> Complete          parked, or written into the right lane
-    Delivered -> Mark -> (Marked) -> Complete             purged
+    Delivered -> Run -> (Done) -> StoreResults? -> (Stored) -> Mark -> (Marked) -> Complete
+    Delivered -> Run -> (Ran) -> GiveBack                                  it did not start, or its outcome was lost
+    Delivered -> Mark -> (Marked) -> Complete                              purged, cancelled or expired
     Delivered -> StoreDead -> (Stored) -> Mark -> (Marked) -> Complete     it can never run
 
-All others are claimed tasks (`task_life.py`); and so is what begins here, as soon as its run fails, or its partition is lost while
-it runs: then it is given up here and goes on there.
+All other tasks are claimed (`task_life.py`). A task moves there when its run fails, or when its partition is handed over
+while it runs.
 
-The order is the promise. A result, a dead record or a forwarded copy is acknowledged by Kafka before anything that relies on it; the mark
-is committed by a majority before the offset completes. Whatever is cut off in between is delivered again, and the executed set tells what
-had been finished. A second record of a key in flight is never dispatched: it completes with the first, but for one of a key that was sent
-away, which may be its copy.
+The order provides the guarantee: Kafka acknowledges a result or dead record before the mark, and a quorum commits the mark
+before the offset completes. After a crash in between, the record is dispatched again. A second record of a key in flight
+never runs; it is completed or given back together with the first.
 """
 
 from __future__ import annotations
@@ -25,20 +24,18 @@ from quorate.cluster.engine.life.fast_path_events import (
     LEVELS,
     Bury,
     Complete,
-    DeliverAgain,
     Delivered,
     Done,
     Drop,
     Ending,
     Event,
-    Forward,
+    GiveBack,
     Instruction,
     Mark,
     Marked,
     Overtaken,
     Ran,
     Run,
-    StoreCopy,
     Stored,
     StoreDead,
     StoreResults,
@@ -46,7 +43,7 @@ from quorate.cluster.engine.life.fast_path_events import (
     Way,
 )
 from quorate.cluster.values.envelope import Envelope, decode_envelope
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.records import RecordPlace, Source
 from quorate.executor import Task
 
 _task = tuple.__new__  # (Task, fields): what Task._make does, at half the price
@@ -54,17 +51,20 @@ Entry = tuple[RecordPlace, int, bytes]  # where it was read, its offset, its byt
 
 
 class FastPath:
-    """All tasks that this node has read and not completed, by key. Bounded by what the consumers deliver."""
+    """All tasks that this node has read and not completed, by key. Bounded by what is dispatched."""
 
     def __init__(self) -> None:
         self._running: dict[int, Entry] = {}
         self._ended: dict[int, Entry] = {}  # not to run any more: a produce or a mark is on its way
-        self._after_store: dict[int, str | None] = {}  # the outcome to mark; None: complete without a mark
+        self._after_store: dict[int, str] = {}  # the outcome to mark
         self._doubles: dict[int, list[Entry]] = {}  # further records of keys in flight, of other attempts maybe
         self.held_bytes = 0  # of records
 
     def __len__(self) -> int:
         return len(self._running) + len(self._ended)
+
+    def __contains__(self, key: int) -> bool:
+        return key in self._running or key in self._ended
 
     def is_running(self, key: int) -> bool:
         return key in self._running
@@ -78,19 +78,23 @@ class FastPath:
         entry = self._running.get(key)
         return None if entry is None else (entry[0], entry[2], decode_envelope(entry[2]))
 
+    def place(self, key: int) -> RecordPlace | None:
+        entry = self._running.get(key)
+        return None if entry is None else entry[0]
+
     def values(self, keys: Iterable[int]) -> tuple[list[int], list[bytes]]:
         """Records of those that are here, beside their keys."""
         entries = [(key, self._running.get(key) or self._ended.get(key)) for key in keys]
         found = [(key, entry[2]) for key, entry in entries if entry is not None]
         return [key for key, _ in found], [value for _, value in found]
 
-    def running_of(self, place: RecordPlace) -> list[int]:
-        """Keys that run or wait to, and were read there."""
-        return [key for key, entry in self._running.items() if entry[0] == place]
+    def keys_from(self, origin: tuple[Source, int]) -> list[int]:
+        """Return the keys in flight whose records came from this assignment or loan."""
+        return [key for key, entry in (self._running | self._ended).items() if entry[0].origin == origin]
 
     def is_becoming_final(self, key: int) -> bool:
         """A mark of it is on its way, or waits for what is stored first."""
-        return key in self._ended and self._after_store.get(key, "") is not None
+        return key in self._ended
 
     def give_up(self, key: int) -> list[Entry]:
         """Its record and all further ones, of a key that runs or waits to: from here on they are another's. Empty if it does not."""
@@ -136,24 +140,21 @@ class FastPath:
         keys = event.keys
         entries = zip(repeat(event.place), event.offsets, event.values)
         handlers, kinds, arguments, _ = event.columns
-        level = LEVELS[event.place.priority]
+        level = LEVELS[event.place.queue.priority]
         expires_ms = map(event.expires_ms.get, keys, repeat(0)) if event.expires_ms else repeat(0)
         traces = map(event.traces.get, keys, repeat("")) if event.traces else repeat("")
         metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
         fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces, metadata
         rows = zip(keys, keys, repeat(1), handlers, arguments, kinds, *fixed)
-        if not (event.executed or event.ways) and self._are_new(keys):
+        if not event.ways and self._are_new(keys):
             self._running.update(zip(keys, entries, strict=True))
             self.held_bytes += sum(map(len, event.values))
             return [Run(tasks=list(map(_task, repeat(Task), rows)))]
         tasks: list[Task] = []
-        passed: list[int] = []
         instructions: list[Instruction] = []
         for key, entry, row in zip(keys, entries, rows, strict=True):
             if key in self._running or key in self._ended:
                 self.add_double(key, entry)
-            elif key in event.executed:
-                passed.append(entry[1])
             elif (way := event.ways.get(key)) is not None:
                 self.held_bytes += len(entry[2])
                 instructions.append(self._send_away(key, entry, way))
@@ -161,8 +162,6 @@ class FastPath:
                 self.held_bytes += len(entry[2])
                 self._running[key] = entry
                 tasks.append(_task(Task, row))
-        if passed:
-            instructions.append(Complete(place=event.place, offsets=passed))
         return [*instructions, Run(tasks=tasks)] if tasks else instructions
 
     def _are_new(self, keys: Sequence[int]) -> bool:
@@ -175,14 +174,11 @@ class FastPath:
     def _send_away(self, key: int, entry: Entry, way: Way) -> Instruction:
         self._ended[key] = entry
         match way:
-            case Forward():
-                self._after_store[key] = None
-                return StoreCopy(key=key, topic=way.topic, value=way.value, partition=way.partition)
             case Drop():
                 return Mark(keys=[key], outcome=way.outcome)
             case Bury():
                 self._after_store[key] = "dead"
-                return StoreDead(key=key, raw_key=b"", value=entry[2], reason=way.reason, topic=entry[0].topic)
+                return StoreDead(key=key, raw_key=b"", value=entry[2], reason=way.reason, queue=entry[0].queue)
             case _:
                 assert_never(way)
 
@@ -213,54 +209,19 @@ class FastPath:
             case Ending.EXPIRED:
                 del self._running[key]
                 return [self._send_away(key, entry, Drop(outcome="expired"))]
-            case Ending.RETURNED if event.way is not None:
-                del self._running[key]
-                return [self._send_away(key, entry, event.way)]
             case Ending.RETURNED | Ending.LOST:
-                return [self._again(key, entry)]
+                return [GiveBack(place=place, offsets=[offset]) for place, offset, _ in self.give_up(key)]
             case Ending.FAILED | Ending.DIED | Ending.MISSING:
                 raise ValueError(f"key {key} ended as {event.ending.value}: it is to be claimed first")
             case _:
                 assert_never(event.ending)
 
-    def _again(self, key: int, entry: Entry) -> Run:
-        place, _, value = entry
-        envelope = decode_envelope(value)
-        return Run(
-            tasks=[
-                Task(
-                    seq=key,
-                    key=key,
-                    attempt=1,
-                    handler=envelope.handler,
-                    arguments=envelope.arguments,
-                    kind=envelope.kind,
-                    level=LEVELS[place.priority],
-                    expires_ms=envelope.expires_ms,
-                    trace=envelope.trace,
-                    metadata=envelope.metadata,
-                )
-            ]
-        )
-
     def _stored(self, keys: Iterable[int]) -> list[Instruction]:
         marks: dict[str, list[int]] = {}
-        forwarded: list[int] = []
         for key in keys:
             if key in self._after_store:
-                outcome = self._after_store.pop(key)
-                (forwarded if outcome is None else marks.setdefault(outcome, [])).append(key)
-        instructions: list[Instruction] = [Mark(keys=keys, outcome=outcome) for outcome, keys in marks.items()]
-        return [*self._sent_away(forwarded), *instructions]
-
-    def _sent_away(self, keys: Sequence[int]) -> list[Instruction]:
-        """Their copies are stored, and may have come here before that word of them did: so no other record completes with these."""
-        again: list[Instruction] = [
-            DeliverAgain(key=key, value=value, place=place, offset=offset)
-            for key in keys
-            for place, offset, value in self._pop_doubles(key)
-        ]
-        return [*self._complete(keys), *again]
+                marks.setdefault(self._after_store.pop(key), []).append(key)
+        return [Mark(keys=keys, outcome=outcome) for outcome, keys in marks.items()]
 
     def _complete(self, keys: Sequence[int]) -> list[Instruction]:
         entries = [entry for entry in map(self._ended.pop, keys, repeat(None)) if entry is not None]

@@ -1,16 +1,17 @@
 """What happens to tasks between Kafka and the executor, and what is to be done about it: events and instructions of `fast_path.py`.
 
 They carry columns, not single tasks, so that a task costs a few dictionary steps: at 100,000 a second an object for each step of each
-task is more than the whole budget. What is rare (failures, deaths, forwarding) goes key by key.
+task is more than the whole budget. What is rare (failures, deaths, purges) goes key by key.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from quorate.cluster.values.envelope import Columns
+from quorate.cluster.values.queues import QueueId
 from quorate.cluster.values.records import RecordPlace
 from quorate.cluster.values.topics import QUEUES
 from quorate.executor import Level, Task
@@ -26,18 +27,9 @@ class Ending(enum.Enum):
     CANCELLED = "cancelled"
     DIED = "died"  # its worker died while it ran: as FAILED
     LOST = "lost"  # it may have run, its answer was lost: run again, uncounted
-    RETURNED = "returned"  # never started: run again, uncounted, unless operators have spoken meanwhile
+    RETURNED = "returned"  # never started: dispatched again, uncounted
     MISSING = "missing"  # never started: its handler is not on this node
     EXPIRED = "expired"  # never started, and never to be
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Forward:
-    """Not here: `value` is written to `topic` under the same key, then the record completes unmarked. `partition` None: that of the key."""
-
-    topic: str
-    value: bytes
-    partition: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,21 +46,21 @@ class Bury:
     reason: str
 
 
-Way = Forward | Drop | Bury  # of a record that does not simply run
+Way = Drop | Bury  # of a record that does not simply run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delivered:
-    """Decoded records of one place, a column for each field. `executed`: keys that stood in the executed set when they were read (behind
-    the barrier). `ways`: those that are not to run, by key. `expires_ms`, `traces`: of the few that have some. `stored_s`: as in
-    `RawRecords`."""
+    """Decoded records of one queue, as columns. None of their keys was executed.
+
+    `ways` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` have the few that use them.
+    """
 
     place: RecordPlace
     keys: Sequence[int]
     offsets: Sequence[int]
     values: Sequence[bytes]
     columns: Columns
-    executed: Set[int] = frozenset()
     ways: Mapping[int, Way] = field(default_factory=dict)
     expires_ms: Mapping[int, int] = field(default_factory=dict)
     traces: Mapping[int, str] = field(default_factory=dict)
@@ -97,16 +89,15 @@ class Done:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ran:
-    """One run that did not, and goes on here: CANCELLED, LOST or RETURNED. `way`: of one that did not start, what operators say now."""
+    """One run ended without success or failure: CANCELLED, EXPIRED, LOST or RETURNED."""
 
     key: int
     ending: Ending
-    way: Way | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stored:
-    """Kafka acknowledged what was to be stored of these keys: results, a dead record, or a forwarded copy."""
+    """Kafka acknowledged what was to be stored of these keys: results, or a dead record."""
 
     keys: Sequence[int]
 
@@ -144,24 +135,14 @@ class StoreResults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreDead:
-    """Duty as `StoreResults`. Without a key there is nothing to mark: `complete` that offset once stored. `topic`: where it stood."""
+    """Duty as `StoreResults`. Without a key there is nothing to mark: `complete` that offset once stored. `queue`: that of a task."""
 
     key: int | None
     raw_key: bytes
     value: bytes
     reason: str
     complete: Complete | None = None
-    topic: str = ""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoreCopy:
-    """Duty as `StoreResults`, acknowledged by all replicas: it stands in for the record."""
-
-    key: int
-    topic: str
-    value: bytes
-    partition: int | None = None
+    queue: QueueId | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,19 +154,19 @@ class Mark:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DeliverAgain:
-    """A further record of a key that was sent away: to be judged as if it came now. It may be the very copy."""
-
-    key: int
-    value: bytes
-    place: RecordPlace
-    offset: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Complete:
+    """Nothing depends on these records any more. Only the assignment or loan that delivered them may complete them."""
+
     place: RecordPlace
     offsets: Sequence[int]
 
 
-Instruction = Run | StoreResults | StoreDead | StoreCopy | Mark | DeliverAgain | Complete
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GiveBack:
+    """These records are unfinished, and nothing of them is under way here. They are to be dispatched again."""
+
+    place: RecordPlace
+    offsets: Sequence[int]
+
+
+Instruction = Run | StoreResults | StoreDead | Mark | Complete | GiveBack

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from quorate.cluster.engine.life.fast_path_events import Complete as Complete
+from quorate.cluster.engine.life.fast_path_events import GiveBack as GiveBack
 from quorate.cluster.values.records import RecordPlace
 from quorate.consensus import Outcome
 from quorate.executor import Task
@@ -92,16 +94,6 @@ class StoreDead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StoreCopy:
-    """-> `Kept`, after all replicas acknowledged it: it stands in for the record. Duty: to `.parked`, with `why`; its envelope marks it, so
-    that it is claimed wherever it comes up again (`needs_claim`, `is_marked`). `released`: if not 0, the copy's `Record.released`."""
-
-    key: int
-    why: str
-    released: int = 0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Execute:
     """(key, attempt) -> `Executed`. Duty: proposed again until it is committed by majority, also under a later session of this node: the
     attempt names the claim."""
@@ -141,15 +133,6 @@ class Doubt:
     why: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Complete:
-    """Nothing depends on these records any more. Duty: only the assignment that delivered them completes them; after a revocation, and
-    under any other assignment of the partition, nothing is done: Kafka would let this node commit offsets that are another's."""
-
-    place: RecordPlace
-    offsets: Sequence[int]
-
-
 Instruction = (
     Claim
     | Run
@@ -158,13 +141,13 @@ Instruction = (
     | StoreResults
     | StoreRetry
     | StoreDead
-    | StoreCopy
     | Execute
     | ExecuteUnclaimed
     | Fail
     | Release
     | Doubt
     | Complete
+    | GiveBack
 )
 
 
@@ -196,7 +179,7 @@ class Gathered:
         self.fails: list[Pair] = []
         self.releases: list[Pair] = []
         self.completed: dict[RecordPlace, list[int]] = {}
-        self.single: list[StoreRetry | StoreDead | StoreCopy | Doubt] = []
+        self.single: list[StoreRetry | StoreDead | Doubt | GiveBack] = []
 
     def instructions(self, session: int) -> list[Instruction]:
         """`session`: the present one. Only under it tasks are run."""

@@ -4,7 +4,7 @@ When a node dies, nothing records which of its tasks caused the death. A task th
 *suspect*. A node claims only one suspect at a time, so the ledger ties a further death to that task alone, and the
 suspects that are still waiting hold no claim and are not blamed.
 
-Other tasks could kill the node while a suspect runs. So the node stops fetching when suspects arrive, and starts each
+Other tasks could kill the node while a suspect runs. So the node stops dispatching when suspects arrive, and starts each
 suspect when nothing else is running. This lasts for `EXCLUSIVE_S` at most. After that the remaining suspects still run
 one at a time, but alongside other tasks, so that a long task starves neither group.
 """
@@ -17,12 +17,12 @@ EXCLUSIVE_S = 30.0
 
 
 class Isolation:
-    """The suspects of one node, by key, in order of arrival. Their number is bounded by what the consumers deliver."""
+    """The suspects of one node, by key, in order of arrival. Their number is bounded by what is dispatched."""
 
     def __init__(self) -> None:
         self.waiting: dict[int, None] = {}
         self.current: int | None = None
-        self.exclusive_until: float | None = None  # None: other tasks are fetched and run as usual
+        self.exclusive_until: float | None = None  # None: other tasks are dispatched as usual
 
     def add(self, key: int, now: float) -> None:
         if not self.waiting and self.current is None:

@@ -10,22 +10,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
-from quorate.cluster.engine.life.fast_path_events import Forward
 from quorate.cluster.values.dead_record import Attempt, read_attempts
 from quorate.cluster.values.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import CLAIMED, Envelope, decode_envelope, encode_envelope
+from quorate.cluster.values.envelope import CLAIMED, FAILURES, TENANT, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
 from quorate.executor.retries import FREE_RULES, OF_DEATHS
 
 HISTORY = "history"  # options of an envelope: [attempt, at_ms, node, error] each
-FAILURES = "failures"  # rule -> how many attempts failed under it
 UNCOUNTED = "uncounted"  # attempts whose end is unknown
 NODE_DEATHS = "node_deaths"  # of a task that is suspected of killing its node
-RELEASED = "released"  # of a parked copy: the attempt that was released without having run
 PROMISED = "promised"  # the guarantee under which they ran
 ATTEMPTS_KEPT_MAX = 20  # the first and the newest; FAILURES counts all
 ERROR_BYTES_MAX = 500  # in a history; a dead record has the last one in full
@@ -35,13 +32,25 @@ MORE_BYTES_MAX = 32_000  # what history and counts may add to a record, so that 
 UNKNOWN = Retry()
 
 
-def to_be_claimed(value: bytes, *, released: int = 0) -> bytes:
-    """A copy of this record: its reader asks the ledger before it runs, as it may have begun elsewhere."""
+def to_be_claimed(value: bytes) -> bytes:
+    """Return a copy of an envelope that is claimed before it runs, because the task may have started elsewhere."""
     envelope = decode_envelope(value)
-    marked = replace(
-        envelope, options={**envelope.options, CLAIMED: True, **({RELEASED: released} if released else {})}
-    )
-    return encode_envelope(marked, more_bytes=MORE_BYTES_MAX)
+    return encode_envelope(replace(envelope, options={**envelope.options, CLAIMED: True}), more_bytes=MORE_BYTES_MAX)
+
+
+def with_tenant(value: bytes, tenant: str) -> bytes:
+    """Return an envelope that names its tenant, for a topic whose records have no queue header."""
+    if not tenant:
+        return value
+    envelope = decode_envelope(value)
+    return encode_envelope(replace(envelope, options={**envelope.options, TENANT: tenant}), more_bytes=MORE_BYTES_MAX)
+
+
+class NextAttempt(NamedTuple):
+    """The record of a retry, and the delay tier on which it waits."""
+
+    topic: str
+    value: bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +66,7 @@ class Retrying:
     """`random()`: from 0 to 1."""
 
     def __init__(self, prefix: str, *, handlers: Mapping[str, Handler], node: str, random: Callable[[], float]) -> None:
-        self._prefix, self._handlers = prefix, handlers
+        self.prefix, self._handlers = prefix, handlers
         self._node, self._random = cut(node, NODE_BYTES_MAX), random
 
     def judge(self, envelope: Envelope, fault: Fault, error: str) -> Verdict:
@@ -90,7 +99,7 @@ class Retrying:
         now_ms: int,
         next_arguments: bytes | None = None,
         deaths: int = 0,
-    ) -> Forward:
+    ) -> NextAttempt:
         """The record of the attempt after this one, for the tier on which it waits. `rule` None: it counts as no failure. All other
         options stay, and its queue. `deaths` replaces the count of node deaths: any other end of a run clears it."""
         attempts = self.attempts(envelope, attempt, error, now_ms)
@@ -109,7 +118,7 @@ class Retrying:
         record = replace(envelope, arguments=arguments, after=attempt, options=options)
         hour_ms = due_ms(now_ms, after_s)
         value = encode_delayed(Delayed(hour_ms, queue, encode_envelope(record, more_bytes=MORE_BYTES_MAX)))
-        return Forward(topic=delay_topic(self._prefix, tier_s(hour_ms - now_ms)), value=value)
+        return NextAttempt(topic=delay_topic(self.prefix, tier_s(hour_ms - now_ms)), value=value)
 
 
 def history_of(envelope: Envelope) -> tuple[Attempt, ...]:
@@ -140,11 +149,6 @@ def answered_of(options: Mapping[str, Any]) -> int:
 
 def uncounted_of(options: Mapping[str, Any]) -> int:
     found = options.get(UNCOUNTED, 0)
-    return found if type(found) is int and found > 0 else 0
-
-
-def released_of(options: Mapping[str, Any]) -> int:
-    found = options.get(RELEASED, 0)
     return found if type(found) is int and found > 0 else 0
 
 

@@ -81,10 +81,11 @@ class RunRules:
         elif not task.attempt:
             self._ended_without_claim(task, ended)
         elif ended.ending in (Ending.RETURNED, Ending.MISSING):
-            task.is_missing = ended.ending is Ending.MISSING
             steps.release(task)
         elif task.session != self._store.session:
-            steps.claim_again(task)  # a closed session's: the claim is lost, and recovered by the next
+            # The claim was lost with its session. If this process recovers it, that does not count as a node death.
+            task.is_recovered = task.is_resolved = False
+            (steps.drop if self._store.is_stopping else steps.claim)(task)
         elif ended.ending is Ending.EXPIRED:
             self._expire(task, ended.error)
         elif task.is_unwanted:
@@ -144,7 +145,7 @@ class RunRules:
             return
         match ended.ending:
             case Ending.RETURNED | Ending.LOST | Ending.MISSING:
-                steps.claim_again(task)
+                steps.requeue(task)
             case Ending.CANCELLED:
                 steps.mark(task, Outcome.CANCELLED)
             case Ending.EXPIRED:

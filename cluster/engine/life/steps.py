@@ -6,9 +6,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, Record, State
-from quorate.cluster.engine.life.instructions import Doubt, Gathered, StoreCopy, StoreDead, StoreRetry
+from quorate.cluster.engine.life.instructions import Doubt, Gathered, GiveBack, StoreDead, StoreRetry
 from quorate.cluster.engine.life.task_store import TaskStore
-from quorate.cluster.engine.life.timers import HELD_FOR_S, HELD_OF_A_PARTITION_MAX, held_again_s
 from quorate.consensus import Outcome
 from quorate.executor import Task
 
@@ -45,7 +44,7 @@ class Steps:
 
     def release(self, task: ClaimedTask) -> None:
         """Only of what has not begun under this attempt."""
-        if task.lost_attempts and not task.record.is_suspect and task.session == self._store.session:
+        if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
             # The next claim of a released recovery is a recovery again, and would be mistaken for one more node death.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
             self.store_retry(
@@ -149,23 +148,6 @@ class Steps:
             )
         )
 
-    def park(self, task: ClaimedTask, why: str, *, released: int = 0) -> None:
-        task.state = State.STORING_COPY
-        self.out.single.append(StoreCopy(key=task.key, why=why, released=released))
-
-    def hold(self, task: ClaimedTask) -> None:
-        """Another session has it: asked again later, or parked."""
-        store, place = self._store, task.record.place
-        store.isolation.remove(task.key)
-        if not task.asked:
-            task.asked_since = store.now
-        if store.now - task.asked_since >= HELD_FOR_S or store.held[place] >= HELD_OF_A_PARTITION_MAX:
-            self.park(task, "held")
-        else:
-            store.held[place] += 1
-            store.wait(task, State.HELD, store.now + held_again_s(task.asked))
-            task.asked += 1
-
     # -- ends
 
     def complete(self, record: Record) -> None:
@@ -181,17 +163,25 @@ class Steps:
                 self.complete(record)
             self._go_on_with([each for each in task.doubles if each not in settled])
 
-    def finish_copied(self, task: ClaimedTask) -> None:
-        """Its copy may have come here before the word that it is stored: so no other record of the key completes with this one."""
-        self.complete(task.record)
-        self._store.remove(task)
-        self._go_on_with(task.doubles)
+    def give_back(self, record: Record) -> None:
+        self.out.single.append(GiveBack(place=record.place, offsets=[record.offset]))
 
     def drop(self, task: ClaimedTask) -> None:
-        """It is left to others: nothing is under way, this session has no claim of it, its offset stays open."""
+        """Give the record back unfinished. Nothing may be under way for it, and no claim of it may be left to end."""
+        self.give_back(task.record)
         self._store.remove(task)
-        if not self._store.is_stopping:
+        if self._store.is_stopping:
+            for record in task.doubles:
+                self.give_back(record)
+        else:
             self._go_on_with(task.doubles)
+
+    def requeue(self, task: ClaimedTask) -> None:
+        """Let a task that holds no claim wait for a worker again. One that is being cancelled is claimed and marked."""
+        if task.is_unwanted:
+            self.claim_again(task)
+        else:
+            self.drop(task)
 
     def _go_on_with(self, doubles: list[Record]) -> None:
         if doubles:

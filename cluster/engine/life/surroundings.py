@@ -8,7 +8,7 @@ from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
 from quorate.cluster.engine.life.events import Adopted
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.task_store import TaskStore
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.records import Source
 
 
 class Surroundings:
@@ -27,21 +27,26 @@ class Surroundings:
         task.is_gone = task.is_claiming = True
         self._steps.out.claims.append((task.key, task.record.after))
 
-    def revoked(self, place: RecordPlace) -> None:
+    def revoked(self, origin: tuple[Source, int]) -> None:
         for task in self._store.all():
-            if task.doubles:
-                task.doubles = [each for each in task.doubles if each.place != place]
-            if task.record.place == place:
+            self._give_back_doubles(task, origin)
+            if task.record.place.origin == origin:
                 self._leave(task)
                 if task.state is State.RUNNING and not (task.attempt or task.is_claiming):
                     self._claim_running(task)
 
+    def _give_back_doubles(self, task: ClaimedTask, origin: tuple[Source, int] | None) -> None:
+        """Give back the further records of a key that came from `origin`, or all of them."""
+        doubles, task.doubles = task.doubles, []
+        for record in doubles:
+            if origin in (None, record.place.origin):
+                self._steps.give_back(record)
+            else:
+                task.doubles.append(record)
+
     def _leave(self, task: ClaimedTask) -> None:
         task.is_gone = True
-        if task.state is State.HELD:
-            self._store.unhold(task)
-            self._steps.drop(task)
-        elif task.state is State.SUSPECTED:
+        if task.state is State.SUSPECTED:
             self._steps.drop(task)
         elif task.state is State.SETTLING:
             self._steps.release(task)
@@ -49,7 +54,7 @@ class Surroundings:
     def stopping(self) -> None:
         self._store.is_stopping = True
         for task in self._store.all():
-            task.doubles = []
+            self._give_back_doubles(task, None)
             self._leave(task)
 
     def session_opened(self, session: int) -> None:

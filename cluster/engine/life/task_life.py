@@ -6,13 +6,13 @@
                                 -> store as dead  at-most-once: "abandoned"
                                 -> store a retry  after two node deaths: it runs in isolation; after the third it is dead
                      -> RESOLVED -> run           an operator has looked: none before had its effect
-                     -> HELD ----> asked again, or parked -> complete
+                     -> HELD ----> give back
                      -> STALE, EXECUTED -> complete
-    check -> done -> mark;   not done -> run;   unknown -> asked again, at last in doubt -> parked -> complete
+    check -> done -> mark;   not done -> run;   unknown -> asked again, at last in doubt -> give back
     run --> succeeded -> store the result? -> mark -> complete
         --> failed ----> store the retry -> fail -> complete,   or, when there are no more, store as dead -> mark -> complete
         --> lost ------> as failed, uncounted;   at-most-once: store as dead -> mark "abandoned" -> complete
-        --> returned --> release -> claim
+        --> returned --> release -> give back
         --> expired ---> mark -> complete,  or, when one before it ran, store as dead -> mark -> complete
 
 Each arrow waits for the word that what stands before it is done, so that wherever a node is cut off the record is delivered again, or its
@@ -22,6 +22,8 @@ picture as a table: what a word does to a task in a state. A word that fits no s
 When the ledger says that the claim is not the task's own any more (a mark *overtaken*, a `fail` or `release` not *own*), nothing has ended:
 the record is claimed again, and that answer tells what to do with it. To complete it there would lose it if the other session has ended
 meanwhile. A cancelled task goes the same way, and where it would run it is marked as cancelled.
+
+Every record that arrives is either completed or given back, exactly once.
 
 A key stands here once. Its further records wait for the first: they complete with it when the key is final; otherwise those of the same
 `after` do, and the next one is claimed on its own, as a retry record may well arrive before the `fail` of its attempt is answered.
@@ -63,7 +65,6 @@ from quorate.cluster.engine.life.run_rules import SUSPECTED, RunRules
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_store import TaskStore
-from quorate.cluster.engine.life.timers import HELD_FIRST_S
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
 STRAYS_KEPT = 100
@@ -92,7 +93,6 @@ class TaskLife:
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
         self._transitions: Mapping[tuple[State, type], Callable[[ClaimedTask, Any], None]] = {
             (State.CLAIMING, Claimed): self._claim_answered,
-            (State.HELD, Tick): self._hold_is_over,
             (State.SETTLING, Tick): self._check_is_due,
             (State.CHECKING, CheckAnswered): self._rules.checked,
             (State.RUNNING, Claimed): self._claimed_while_running,
@@ -101,7 +101,6 @@ class TaskLife:
             (State.STORING_RESULT, Kept): self._result_stored,
             (State.STORING_RETRY, Kept): self._retry_stored,
             (State.STORING_DEAD, Kept): self._dead_stored,
-            (State.STORING_COPY, Kept): self._copy_stored,
             (State.EXECUTING, Executed): self._marked,
             (State.FAILING, FailAnswered): self._failed,
             (State.RELEASING, ReleaseAnswered): self._released,
@@ -145,10 +144,6 @@ class TaskLife:
         """That of a task that is not completed: what copies, retries and dead records of it are made from."""
         return self._store.records.get(key)
 
-    def value(self, key: int) -> bytes:
-        """Of the record of a task that is here."""
-        return self._store.records[key].value
-
     def records(self, keys: Iterable[int]) -> list[Record]:
         """`record` of each; all are here."""
         return [self._store.records[key] for key in keys]
@@ -163,7 +158,7 @@ class TaskLife:
 
     @property
     def is_isolating(self) -> bool:
-        """Whether the node should fetch no records now, because suspects are to run alone. Any thread may ask."""
+        """Whether the node should dispatch nothing now, because suspects are to run alone. Any thread may ask."""
         return self._store.isolation.exclusive_until is not None
 
     def check_invariants(self) -> None:
@@ -197,7 +192,7 @@ class TaskLife:
             case Adopted():
                 self._surroundings.adopted(event)
             case Revoked():
-                self._surroundings.revoked(event.place)
+                self._surroundings.revoked(event.origin)
             case SessionOpened():
                 self._surroundings.session_opened(event.session)
             case Lease():
@@ -229,13 +224,12 @@ class TaskLife:
     # -- records and claims
 
     def _arrived(self, event: Arrived) -> None:
-        for record in self._batches.arrived(event.records, event.executed):
-            key = record.task.key
-            if key in event.executed:
-                self._steps.complete(record)
-            elif (task := self._store.get(key)) is not None:
+        for record in self._batches.arrived(event.records):
+            if (task := self._store.get(record.task.key)) is not None:
                 task.doubles.append(record)
-            elif not self._store.is_stopping:
+            elif self._store.is_stopping:
+                self._steps.give_back(record)
+            else:
                 task = ClaimedTask(record=record)
                 self._store.add(task)
                 self._steps.claim(task)
@@ -268,13 +262,8 @@ class TaskLife:
                     self._rules.begin(task)
             case ClaimKind.HELD if answer.session == store.session and not is_doubted:
                 self._orphaned(task, answer)
-            case ClaimKind.HELD if store.leaves(task):
-                steps.drop(task)
-            case ClaimKind.HELD if is_doubted:
-                steps.park(task, "in doubt")
             case ClaimKind.HELD:
-                task.pending = None  # the session that has the key goes on with it; this run was one too many
-                steps.hold(task)
+                steps.drop(task)  # the record waits in its owner's index until the key is free
             case ClaimKind.STALE:
                 steps.finish(task, is_final=False)
             case ClaimKind.EXECUTED:
@@ -326,9 +315,6 @@ class TaskLife:
         else:
             self._steps.finish(task, is_final=False)
 
-    def _copy_stored(self, task: ClaimedTask, _: None) -> None:
-        self._steps.finish_copied(task)
-
     def _marked(self, task: ClaimedTask, answer: ExecuteAnswer) -> None:
         if answer is not ExecuteAnswer.OVERTAKEN:
             self._steps.finish(task, is_final=True)
@@ -346,15 +332,11 @@ class TaskLife:
             self._steps.claim_again(task)
 
     def _released(self, task: ClaimedTask, _: None) -> None:
-        is_missing, task.is_missing = task.is_missing, False
-        if is_missing and not self._store.leaves(task):
-            self._steps.park(task, "it cannot run here now", released=task.attempt)
-        else:
-            self._steps.claim_again(task)
+        self._steps.requeue(task)
 
     def _doubted(self, task: ClaimedTask, is_doubted: bool) -> None:
         if is_doubted:
-            self._steps.park(task, f"in doubt: {task.error}")
+            self._steps.drop(task)
         else:
             self._steps.claim_again(task)
 
@@ -363,14 +345,7 @@ class TaskLife:
     def _tick(self) -> None:
         hints = self._store.timers.pop(self._store.now)
         due = [key for at, key in hints if (task := self._store.tasks.get(key)) and task.due == at]
-        self._tell(Tick, ((key, None) for key in due if self.state(key) in (State.HELD, State.SETTLING)))
-
-    def _hold_is_over(self, task: ClaimedTask, _: None) -> None:
-        if self.is_isolating and not task.record.is_suspect:
-            self._store.wait(task, State.HELD, self._store.now + HELD_FIRST_S)
-            return
-        self._store.unhold(task)
-        self._steps.claim(task)
+        self._tell(Tick, ((key, None) for key in due if self.state(key) is State.SETTLING))
 
     def _check_is_due(self, task: ClaimedTask, _: None) -> None:
         if task.session == self._store.session:

@@ -7,13 +7,11 @@ anything else happens to it, and it stays one.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Container
 
 from quorate.cluster.engine.life.claimed_task import ClaimedTask, Record, State
 from quorate.cluster.engine.life.isolation import Isolation
 from quorate.cluster.engine.life.timers import Timers
-from quorate.cluster.values.records import RecordPlace
 from quorate.consensus import Outcome
 
 UNDER_A_CLAIM = (State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
@@ -21,7 +19,7 @@ BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a hand
 
 
 class TaskStore:
-    """Bounded by what the consumers deliver. `now`: of the event that is being handled."""
+    """Bounded by what is dispatched. `now`: of the event that is being handled."""
 
     def __init__(self) -> None:
         self.records: dict[int, Record] = {}  # of all keys that are here
@@ -36,7 +34,6 @@ class TaskStore:
         self.timers = Timers()
         self.isolation = Isolation()
         self.is_fast_path_busy = False
-        self.held: Counter[RecordPlace] = Counter()
         self.held_bytes = 0  # of records
 
     def get(self, key: int) -> ClaimedTask | None:
@@ -79,23 +76,15 @@ class TaskStore:
         task.state, task.due = state, due
         self.timers.add(due, task.key)
 
-    def unhold(self, task: ClaimedTask) -> None:
-        place = task.record.place
-        self.held[place] -= 1
-        if not self.held[place]:
-            del self.held[place]
-
     def check_invariants(self) -> None:
         """For tests, after every event."""
-        held: Counter[RecordPlace] = Counter()
         assert self.records.keys() == self.undisturbed.keys() | self.tasks.keys()
         assert self.undisturbed.keys().isdisjoint(self.tasks)
         for key, task in self.tasks.items():
             assert task.key == key
             assert task.record is self.records[key]
             assert all(each.task.key == key and each is not task.record for each in task.doubles)
-            held[task.record.place] += task.state is State.HELD
-            if task.state in (State.HELD, State.CLAIMING):
+            if task.state is State.CLAIMING:
                 assert not task.is_claiming
             if task.state in UNDER_A_CLAIM:
                 assert task.attempt > 0, f"{task.state} without a claim"
@@ -103,6 +92,5 @@ class TaskStore:
                 assert task.state is State.RUNNING
                 assert task.attempt == 0
             assert task.session <= self.session
-        assert +held == self.held
         assert self.isolation.waiting.keys() == {key for key, t in self.tasks.items() if t.state is State.SUSPECTED}
         assert self.isolation.current is None or self.isolation.current in self.tasks

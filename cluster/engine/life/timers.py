@@ -1,23 +1,14 @@
-"""Waits of claimed tasks: how long until a held key, or a check that could not tell, is asked again; and which of these are due.
+"""The pauses between calls of a check that cannot determine a task's outcome.
 
-Timers are numbers of a task that may have gone its way since, so a popped key is only a hint: it counts if its task still waits for that
-very moment. Old hints cost one look each.
+A popped timer is only a hint, because its task may have moved on. It counts if the task still waits for that moment.
 """
 
 from __future__ import annotations
 
 from heapq import heappop, heappush
 
-HELD_FIRST_S, HELD_LONGEST_S = 1.0, 30.0
-HELD_FOR_S = 60.0  # then it is parked: it keeps an offset open
-HELD_OF_A_PARTITION_MAX = 500  # more are parked at once: a partition's window is 10,000 open records
 CHECK_FIRST_S, CHECK_LONGEST_S = 1.0, 60.0
 CHECK_FOR_S = 600.0  # then it is in doubt
-
-
-def held_again_s(asked: int) -> float:
-    """1, 2, 4 .. 30 s. `asked`: how often it was already."""
-    return min(HELD_LONGEST_S, HELD_FIRST_S * (1 << min(asked, 10)))
 
 
 def check_again_s(asked: int) -> float:

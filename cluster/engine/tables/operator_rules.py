@@ -1,13 +1,10 @@
-"""The gate: what operators say about one record, between Kafka and the executor (pure).
+"""The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits (pure).
 
-It is made anew as a whole when limits change, so a reader sees one state. Most handlers are *plain*: nothing was ever said of them, and
-their records are not looked at. A paused handler's records are parked, so that they hold no offset; what was purged is dropped. A paused
-lane needs no verdict: nothing is fetched of it, and what was fetched waits in the executor.
+The value is replaced as a whole when the limits change, so a reader always sees one consistent state.
 """
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Self
@@ -17,18 +14,21 @@ from quorate.cluster.engine.tables.renames import Rename, new_name, renames_of
 from quorate.cluster.engine.tables.totals import tenants_of
 
 
-class Verdict(enum.Enum):
-    RUN = "run"
-    PARK = "park"  # copied to the parked topic, acknowledged by all, then completed here
-    DROP = "drop"  # marked cancelled, then completed
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatorRules:
-    """`purged_..`: name -> what was submitted up to this wall clock, in ms, is dropped. `renames`: by old name. `tenants`: by handler,
-    how many of its tasks run at once for each tenant."""
+    """The rules in force.
+
+    Attributes:
+        paused: The paused handlers.
+        paused_lanes: The paused lanes.
+        purged_handlers: By handler, the wall-clock time in milliseconds up to which submitted tasks are dropped.
+        purged_lanes: The same by lane.
+        renames: The renames by old name.
+        tenants: By handler, the concurrency limit of each tenant.
+    """
 
     paused: Collection[str] = frozenset()
+    paused_lanes: Collection[str] = frozenset()
     purged_handlers: Mapping[str, int] = field(default_factory=dict)
     purged_lanes: Mapping[str, int] = field(default_factory=dict)
     renames: Mapping[str, Rename] = field(default_factory=dict)
@@ -38,6 +38,7 @@ class OperatorRules:
     def of(cls, limits: LimitsState) -> Self:
         return cls(
             paused=limits.paused_handlers(),
+            paused_lanes=limits.paused_lanes(),
             purged_handlers=limits.purged_handlers(),
             purged_lanes=limits.purged_lanes(),
             renames=renames_of(limits),
@@ -45,20 +46,16 @@ class OperatorRules:
         )
 
     def new_name(self, handler: str, is_known: Callable[[str], bool]) -> Rename | None:
-        """Of a handler that no node has: as which one its tasks run."""
+        """Return the rename under which the tasks of a handler that no node has are run, if any."""
         return new_name(self.renames, handler, is_known) if self.renames else None
 
     def is_plain(self, handler: str) -> bool:
-        """True: its records may run without being judged. A lane's purge makes every handler be judged."""
-        return not self.purged_lanes and handler not in self.paused and handler not in self.purged_handlers
+        """Return whether no purge can apply to the handler's tasks."""
+        return not self.purged_lanes and handler not in self.purged_handlers
 
-    def judge(self, handler: str, lane: str, submitted_ms: int) -> Verdict:
-        """`lane`: of the topic in which the record stands. A purge goes before a pause: purged tasks never come back."""
-        if submitted_ms <= self.purged_handlers.get(handler, -1):
-            return Verdict.DROP
-        if submitted_ms <= self.purged_lanes.get(lane, -1):
-            return Verdict.DROP
-        return Verdict.PARK if handler in self.paused else Verdict.RUN
+    def is_purged(self, handler: str, lane: str, submitted_ms: int) -> bool:
+        """Return whether a task is to be dropped. `lane` is the one in its record."""
+        return submitted_ms <= max(self.purged_handlers.get(handler, -1), self.purged_lanes.get(lane, -1))
 
 
 NO_RULES = OperatorRules()

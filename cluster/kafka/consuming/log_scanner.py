@@ -201,6 +201,11 @@ class LogScanner:
             if number >= self._counts.get(topic, 0):
                 self._owned.close(log)
 
+    @property
+    def task_partitions(self) -> int:
+        """The partition count of the task topic, or 0 while it is unknown."""
+        return self._counts.get(self._topic, 0)
+
     def _open_partitions(self, opener: Opener) -> bool:
         """Open the granted partitions of one topic, or retry one partition. Return whether any are still unopened."""
         grants, logs, now = self._owned.grants, self._owned.logs, time.monotonic()

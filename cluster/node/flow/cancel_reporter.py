@@ -92,13 +92,12 @@ class CancelReporter:
         self._tell(now)
 
     def _in_hand(self, keys: Iterable[int]) -> Mapping[int, bool]:
-        """Those of `keys` that are here, and whether they run or wait to. What another session holds is not here."""
+        """Those of `keys` that are here, and whether they run or wait to."""
         found: dict[int, bool] = {}
         for key in keys:
             state = self._claimed.state(key)
             if state is not None:
-                if state is not State.HELD:
-                    found[key] = state is State.RUNNING
+                found[key] = state is State.RUNNING
             elif self._undisturbed.is_running(key):
                 found[key] = True
             elif self._undisturbed.is_becoming_final(key):

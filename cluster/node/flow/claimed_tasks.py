@@ -11,6 +11,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from itertools import repeat
 from typing import assert_never
 
 from quorate.cluster.engine.life.batches import distinct
@@ -29,7 +30,7 @@ from quorate.cluster.engine.life.events import (
     Tick,
 )
 from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_as, retry_record
-from quorate.cluster.engine.life.fast_path_events import Drop, Ending, Way
+from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import (
     Check,
     Claim,
@@ -38,68 +39,64 @@ from quorate.cluster.engine.life.instructions import (
     Execute,
     ExecuteUnclaimed,
     Fail,
+    GiveBack,
     Instruction,
     Release,
     Run,
     Stop,
-    StoreCopy,
     StoreDead,
     StoreResults,
     StoreRetry,
 )
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
-from quorate.cluster.engine.life.retry_record import Retrying, to_be_claimed
+from quorate.cluster.engine.life.retry_record import Retrying
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.values.envelope import decode_envelope, encode_key
 from quorate.cluster.values.history_block import RunState
-from quorate.cluster.values.parked_record import encode_parked
-from quorate.cluster.values.records import RecordPlace
-from quorate.cluster.values.topics import LANES, dead_topic, parked_topic, results_topic
+from quorate.cluster.values.topics import dead_topic, results_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
-from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
+from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
 LEASE_ENDS_S = 2.0  # before the end: time to interrupt what runs, then to kill it
 KILL_AFTER_S = 1.0
 
-ToStore = StoreResults | StoreRetry | StoreDead | StoreCopy
+ToStore = StoreResults | StoreRetry | StoreDead
 
 
 class ClaimedTasks:
-    """`complete(place, offsets)`: to the consumer. `way_again`: what operators say of a record now. `runs`: what is to be offered to the
-    executor. `claiming`: by lane, how many wait for the answer to a claim, and `claiming_plain`: how many of them are at-least-once. Other
-    threads read them."""
+    """`runs` has the tasks to offer to the executor. Records that are done with are appended to `settled`.
+
+    `starting` counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
+    """
 
     def __init__(
         self,
-        prefix: str,
         keys: KeyService,
         executor: Executor,
         life: TaskLife,
         retrying: Retrying,
         store: ReliableStore[ToStore],
         notes: RunNotes,
+        settled: list[Complete | GiveBack],
         *,
-        complete: Callable[[RecordPlace, Sequence[int]], None],
-        way_again: Callable[[RecordPlace, int, bytes, Envelope], Way | None],
         heard: Callable[[], None],
     ) -> None:
-        self._prefix, self._keys, self._executor = prefix, keys, executor
-        self._retrying, self._to_kafka, self._notes = retrying, store, notes
-        self._complete, self._way_again = complete, way_again
+        self._prefix, self._keys, self._executor = retrying.prefix, keys, executor
+        self._retrying, self.store, self._notes = retrying, store, notes
+        self._settled = settled
         self._asking = LedgerCalls(keys, heard)
         self.failures = FailureLog()
         self._checks: list[Task] = []
-        self._lanes: dict[int, tuple[str, bool]] = {}  # of keys whose claim is under way: where, is it at-least-once
+        self._starting: dict[int, tuple[str, str]] = {}
         self.session, self._is_held, self._lease_sent = 0, True, (0, 0.0)
         self.flow = life
         self.runs: list[Task] = []
-        self.claiming = dict.fromkeys(LANES, 0)
-        self.claiming_plain = dict.fromkeys(LANES, 0)
+        self.starting: Counter[tuple[str, str]] = Counter()
         names = ("claimed", "recovered", "checked", "retried", "doubted", "done", "dead", "cancelled")
-        self.counters = dict.fromkeys((*names, "expired", "abandoned", "overtaken", "parked"), 0)
+        self.counters = dict.fromkeys((*names, "expired", "abandoned", "overtaken"), 0)
 
     def hear(self, event: Event, now: float) -> None:
         for instruction in self.flow.handle(event, now):
@@ -113,6 +110,7 @@ class ClaimedTasks:
         for outcome in outcomes:
             if outcome.checked is not None:
                 self.counters["checked"] += 1
+                self._unreserve([outcome.seq])
                 answer, why = outcome.checked
                 if answer is Answer.DONE:
                     self._note(
@@ -140,20 +138,13 @@ class ClaimedTasks:
         if endings:
             self.hear(Endings(endings=endings), now)
 
-    def returned(self, tasks: Sequence[Task], now: float) -> None:
-        """They could not be offered."""
-        self.hear(Endings(endings=[Ended(task.key, Ending.RETURNED) for task in tasks]), now)
-
-    def put_aside(self, tasks: Sequence[Task], now: float) -> None:
-        """They cannot run here now: they give their claims back and wait in the parked topic."""
-        self.hear(Endings(endings=[Ended(task.key, Ending.MISSING) for task in tasks]), now)
-
-    def stored(self, what: ToStore, places: Sequence[int], now: float) -> None:
-        keys = [what.keys[at] for at in places] if isinstance(what, StoreResults) else [what.key]
-        self.hear(Kept(keys=keys), now)
-
     def turn(self, now: float) -> None:
-        """What the ledger answered, the session and its lease, the hours that have come; and what is to be asked."""
+        """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls."""
+        for what, places in self.store.stored(now):
+            self.hear(
+                Kept(keys=[what.keys[at] for at in places] if isinstance(what, StoreResults) else [what.key]), now
+            )
+        self.store.send_again(now)
         for event in self._asking.events(now):
             self._count(event)
             self.hear(event, now)
@@ -192,11 +183,8 @@ class ClaimedTasks:
 
     def _ending(self, outcome: Outcome, record: Record) -> Ended:
         key, ending = outcome.key, ENDINGS[outcome.status]
-        if ending in (Ending.RETURNED, Ending.MISSING):
-            way = self._way_again(record.place, key, record.value, decode_envelope(record.value))
-            if way is not None or ending is Ending.RETURNED:
-                return Ended(key, Ending.CANCELLED if isinstance(way, Drop) else ending)
-            ending = Ending.FAILED  # only some of its workers have the handler
+        if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
+            ending = Ending.FAILED  # only some of the workers have the handler
         if ending in (Ending.FAILED, Ending.DIED):
             self._notes.failed(key, outcome.wall_s)
         return ended_as(ending, outcome, record, self._retrying)
@@ -221,7 +209,7 @@ class ClaimedTasks:
         counters = self.counters
         match event:
             case Claimed():
-                self._count_claiming(map(self._lanes.pop, event.keys), -1)
+                self._unreserve(event.keys)
                 answers = distinct(event.answers)
                 for number, count in Counter(map(id, event.answers)).items():
                     kind = answers[number].kind
@@ -239,21 +227,18 @@ class ClaimedTasks:
             case _:
                 pass
 
-    def _count_claiming(self, lanes: Iterable[tuple[str, bool]], change: int) -> None:
-        for (lane, is_plain), count in Counter(lanes).items():
-            self.claiming[lane] += change * count
-            self.claiming_plain[lane] += change * count * is_plain
+    def _reserve(self, tasks: Iterable[Task]) -> None:
+        works = {task.seq: (task.handler, task.kind) for task in tasks}
+        self._starting |= works
+        self.starting.update(works.values())
+
+    def _unreserve(self, keys: Iterable[int]) -> None:
+        self.starting -= Counter(filter(None, map(self._starting.pop, keys, repeat(None))))
 
     def _carry_out(self, instruction: Instruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                keys = [key for key, _ in pairs]
-                lanes = [
-                    (record.place.lane, record.terms.guarantee is Guarantee.AT_LEAST_ONCE)
-                    for record in self.flow.records(keys)
-                ]
-                self._lanes.update(zip(keys, lanes, strict=True))
-                self._count_claiming(lanes, 1)
+                self._reserve(record.task for record in self.flow.records(key for key, _ in pairs))
                 self._asking.add(instruction)
             case Doubt(key=key, why=why):
                 self._note(key, RunState.IN_DOUBT, error=why)
@@ -264,19 +249,20 @@ class ClaimedTasks:
                 self.runs += tasks
             case Check(tasks=tasks):
                 self._checks += tasks
+                self._reserve(tasks)
             case Stop(keys=keys):
                 self._executor.return_or_interrupt(keys, kill_after_s=KILL_AFTER_S)
             case StoreResults(keys=keys, results=results):
                 records = list(zip(map(encode_key, keys), results, strict=True))
-                self._to_kafka.store(instruction, results_topic(self._prefix), records)
-            case StoreRetry() | StoreDead() | StoreCopy():
+                self.store.store(instruction, results_topic(self._prefix), records)
+            case StoreRetry() | StoreDead():
                 self._store(instruction)
-            case Complete(place=place, offsets=offsets):
-                self._complete(place, offsets)
+            case Complete() | GiveBack():
+                self._settled.append(instruction)
             case _:
                 assert_never(instruction)
 
-    def _store(self, instruction: StoreRetry | StoreDead | StoreCopy) -> None:
+    def _store(self, instruction: StoreRetry | StoreDead) -> None:
         record = self.flow.record(instruction.key)
         assert record is not None, "a copy of a task that is not here"
         envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)
@@ -306,10 +292,6 @@ class ClaimedTasks:
                     error=instruction.reason,
                 )
                 topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retrying, now_ms)
-            case StoreCopy():
-                self.counters["parked"] += 1
-                topic = parked_topic(self._prefix)
-                value = encode_parked(record.place.topic, to_be_claimed(record.value, released=instruction.released))
             case _:
                 assert_never(instruction)
-        self._to_kafka.store(instruction, topic, [(encode_key(instruction.key), value)])
+        self.store.store(instruction, topic, [(encode_key(instruction.key), value)])

@@ -13,36 +13,35 @@ from quorate.cluster.engine.life.events import Executed
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import (
     Complete,
-    DeliverAgain,
     Event,
+    GiveBack,
     Instruction,
     Mark,
     Marked,
     Overtaken,
     Run,
-    StoreCopy,
     Stored,
     StoreDead,
     StoreResults,
 )
 from quorate.cluster.engine.life.instructions import ExecuteUnclaimed
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
+from quorate.cluster.engine.life.retry_record import with_tenant
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import decode_envelope, encode_key
 from quorate.cluster.values.history_block import RunState
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.legacy_topics import lane_topic
 from quorate.cluster.values.topics import dead_topic, results_topic
 from quorate.consensus import ExecuteAnswer, KeyService
 from quorate.executor import Task
 
-ToStore = StoreResults | StoreDead | StoreCopy
+ToStore = StoreResults | StoreDead
 
 
 class FastPathTasks:
-    """`complete(place, offsets)`: to the consumer. `runs`: what is to be offered to the executor. `again`: records
-    that are to be judged once more."""
+    """`runs` has the tasks to offer to the executor. Records that are done with are appended to `settled`."""
 
     def __init__(
         self,
@@ -51,17 +50,16 @@ class FastPathTasks:
         flow: FastPath,
         store: ReliableStore[ToStore],
         notes: RunNotes,
+        settled: list[Complete | GiveBack],
         *,
-        complete: Callable[[RecordPlace, Sequence[int]], None],
         heard: Callable[[], None],
     ) -> None:
-        self._prefix, self._store, self._complete = prefix, store, complete
+        self._prefix, self.store, self._settled = prefix, store, settled
         self._calls, self._notes = LedgerCalls(keys, heard), notes
         self.overtaken = 0
         self.flow = flow
         self.buried: Counter[str] = Counter()  # by handler: could never run
         self.runs: list[Task] = []
-        self.again: list[DeliverAgain] = []
         self.counters = dict.fromkeys(("marked", "done", "dead", "cancelled", "expired"), 0)
 
     @property
@@ -75,18 +73,21 @@ class FastPathTasks:
         for instruction in self.flow.handle(event):
             self._carry_out(instruction)
 
-    def stored(self, what: ToStore, places: Sequence[int]) -> None:
+    def _stored(self, what: ToStore, places: Sequence[int]) -> None:
         match what:
             case StoreDead(key=None, complete=complete):
                 if complete is not None:
-                    self._complete(complete.place, complete.offsets)
+                    self._settled.append(complete)
             case StoreResults(keys=keys):
                 self.hear(Stored(keys=[keys[place] for place in places]))
-            case StoreDead(key=int(key)) | StoreCopy(key=key):
+            case StoreDead(key=int(key)):
                 self.hear(Stored(keys=[key]))
 
     def turn(self, now: float) -> None:
-        """What was marked, and what is to be."""
+        """Process what was stored and marked, and send new marks."""
+        for what, places in self.store.stored(now):
+            self._stored(what, places)
+        self.store.send_again(now)
         for event in self._calls.events(now):
             assert isinstance(event, Executed), "nothing else is asked here"
             keys = event.keys
@@ -109,21 +110,17 @@ class FastPathTasks:
                 self.runs += instruction.tasks
             case Mark():
                 self._calls.add(ExecuteUnclaimed(keys=instruction.keys, outcome=instruction.outcome))
-            case DeliverAgain():
-                self.again.append(instruction)
-            case Complete():
-                self._complete(instruction.place, instruction.offsets)
+            case Complete() | GiveBack():
+                self._settled.append(instruction)
             case StoreResults(keys=keys, results=results):
                 records = list(zip(map(encode_key, keys), results, strict=True))
-                self._store.store(instruction, results_topic(self._prefix), records)
-            case StoreDead(key=key, value=value):
-                raw_key = instruction.raw_key if key is None else encode_key(key)
-                if key is not None:
+                self.store.store(instruction, results_topic(self._prefix), records)
+            case StoreDead(key=key, value=value, queue=queue):
+                raw_key, origin = instruction.raw_key, ""
+                if key is not None and queue is not None:
                     self._notes.note(key, value, RunState.DEAD, error=instruction.reason)
-                dead = encode_dead(instruction.reason, value, topic=instruction.topic)
-                self._store.store(instruction, dead_topic(self._prefix), [(raw_key, dead)])
-                if key is not None:
                     self.buried[decode_envelope(value).handler] += 1
-            case StoreCopy(key=key, topic=topic, value=value):
-                record = encode_key(key), value
-                self._store.store(instruction, topic, [record], partition=instruction.partition)
+                    raw_key, value = encode_key(key), with_tenant(value, queue.tenant)
+                    origin = lane_topic(self._prefix, queue.lane, queue.priority)
+                dead = encode_dead(instruction.reason, value, topic=origin)
+                self.store.store(instruction, dead_topic(self._prefix), [(raw_key, dead)])

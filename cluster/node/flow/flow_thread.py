@@ -1,230 +1,148 @@
-"""The one thread that owns all tasks in flight: it feeds events to the cores and carries out their instructions (shell).
+"""The one thread that owns a node's queues and its tasks in flight (shell).
 
-Everything reaches it through one queue, many at a time: records from the consumers, outcomes from the executor, partitions that are
-lost. Acknowledgements from Kafka and answers from the ledger lie ready where they were asked for. Two cores share the tasks, and no key
-is in both: undisturbed first runs of at-least-once tasks are in `FastPath`, all others in `TaskLife`; what turns out to be disturbed goes
-over. What consumers may deliver is the executor's room less what is on its way there, lane by lane, so that a fast consumer can neither
-fill this queue nor offer the executor more than it takes, and a full lane stalls no other.
+It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from the
+scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor.
 """
 
 from __future__ import annotations
 
 import logging
-import random
+import secrets
 import threading
 import time
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Protocol, assert_never
 
-from quorate.cluster.engine.life import events as claims
-from quorate.cluster.engine.life.claimed_task import State
-from quorate.cluster.engine.life.fast_path import FastPath
-from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import Retrying
-from quorate.cluster.engine.life.task_life import TaskLife
-from quorate.cluster.engine.life.terms import HandlerTerms
-from quorate.cluster.engine.load.credits import Credits
-from quorate.cluster.engine.members.handler_directory import HandlerDirectory
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.kafka.lane_consumer import LaneConsumer
+from quorate.cluster.engine.dispatch.instructions import (
+    Copy,
+    Deliver,
+    Discard,
+    Instruction,
+    Revoke,
+    Send,
+    TierResult,
+    Vanished,
+)
+from quorate.cluster.engine.dispatch.task_queues import TaskQueues
+from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
+from quorate.cluster.engine.life.fast_path_events import Complete
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
-from quorate.cluster.node.flow.cancel_reporter import CancelReporter
-from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
-from quorate.cluster.node.flow.claimed_tasks import ToStore as ClaimedToStore
-from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks, ToStore
-from quorate.cluster.node.flow.hand_over import HandOver
-from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, Word
+from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, Signal
+from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.node.flow.tenant_gate import TenantGate
-from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.values.log_events import Progress, Reread
+from quorate.cluster.values.queues import INDEX_BYTES_MAX, IndexSummary
 from quorate.cluster.values.records import RawRecords, RecordPlace
-from quorate.cluster.values.topics import DUE, LANES, QUEUES, task_topic
+from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.consensus import KeyService
-from quorate.executor import Executor, ExecutorFull, ExecutorStopped, Guarantee, Lane, Outcome, Status, Task
+from quorate.executor import Outcome
 from quorate.executor.time_zones import split_zones
-
-log = logging.getLogger(__name__)
 
 TICK_S, IDLE_TICK_S = 0.05, 0.25
 DRAIN_LOOK_S = 0.02
-OFFER_TASKS_MAX = 1000
-# Of a lane: the executor learns what a cold handler costs, and wants fewer, while the next ones are claimed
-CLAIMING_PLAIN_MAX = 200
-DUE_AHEAD_MAX = 16  # of a lane: fetched though its queue here is full, as they go before it
-HELD_BYTES_MAX = 256 << 20  # of records in flight; above, nothing is fetched
-RANKS = {priority: rank for rank, priority in enumerate(QUEUES)}
+HELD_BYTES_MAX = 256 << 20  # of records in flight; above it, nothing is dispatched
+COUNTERS = (
+    *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
+    *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
+)
+
+_log = logging.getLogger(__name__)
+
+
+class DueSource(Protocol):
+    """The delayer, as the source of due tasks."""
+
+    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None: ...
+
+    def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None: ...
+
+
+class Connection(Protocol):
+    """The partition keeper, which knows whether the local replica of the ledger is current."""
+
+    @property
+    def is_cut_off(self) -> bool: ...
 
 
 class FlowThread:
-    """`room(lane)`: what may be offered now. `rules()`: what operators say now. `lane_of(handler, kind)`: where the cluster routes it now.
-    `guarantee`: the cluster's, for handlers that declare none. `node`: its name, for histories. `directory()`: what other nodes can run.
+    """Any thread may use the public attributes and methods.
 
-    `counters` is read by other threads; single numbers, so a torn view is impossible."""
+    Attributes:
+        is_resting: Set this to start no more tasks here. Waiting tasks are still lent.
+        waiting: How many tasks wait here or are on offer, by handler and kind.
+        tenant_news: Set when `allot_tenants` should be called soon.
+    """
 
     def __init__(
         self,
-        prefix: str,
-        keys: KeyService,
-        executor: Executor,
+        context: FlowContext,
+        scanner: LogScanner,
         producer: TaskProducer,
-        cancels: CancelsTable,
         inbox: FlowInbox,
         notes: RunNotes,
         *,
         failed: Callable[[BaseException], None],
-        room: Callable[[Lane], int],
-        rules: Callable[[], OperatorRules],
-        lane_of: Callable[[str, str], Lane],
-        guarantee: Guarantee,
-        node: str,
-        directory: Callable[[], HandlerDirectory],
     ) -> None:
-        self._prefix, self._executor, self._room = prefix, executor, room
-        self._inbox, self._directory = inbox, directory
-        terms = HandlerTerms(executor.handlers, guarantee)
-        fast_path, life = FastPath(), TaskLife()
-        self._store: ReliableStore[ToStore] = ReliableStore(producer, inbox.wake)
-        self._store_of_claimed: ReliableStore[ClaimedToStore] = ReliableStore(producer, inbox.wake)
-        self._cancels = CancelReporter(cancels, keys, executor, fast_path, life, wake=inbox.wake)
-        self._sorter = RecordSorter(
-            prefix,
-            terms=terms,
-            claimed=life.keys,
-            executed=keys.executed,
-            unwanted=self._cancels.unwanted,
-            rules=rules,
-            lane_of=lane_of,
-            room=room,
-            handlers=executor.handlers,
-            directory=directory,
-        )
-        self._tasks = FastPathTasks(
-            prefix, keys, fast_path, self._store, notes, complete=self._complete, heard=inbox.wake
-        )
-        self.lose_ledger = life.lose_ledger
-        self._claimed = ClaimedTasks(
-            prefix,
-            keys,
-            executor,
-            life,
-            Retrying(prefix, handlers=executor.handlers, node=node, random=random.Random().random),
-            self._store_of_claimed,
-            notes,
-            complete=self._complete,
-            way_again=self._sorter.way_again,
-            heard=inbox.wake,
-        )
-        self.tenants = TenantGate(rules, life.value, self._cancels.is_unwanted, inbox.wake)
-        self._hand_over = HandOver(self._tasks, self._claimed, self._cancels, self._sorter, terms, notes)
-        self._consumers: dict[str, LaneConsumer] = {}  # by topic
-        self._complete_fired: Callable[[RecordPlace, Sequence[int]], None]
-        self._not_taken: list[Task] = []  # by the executor, when it was full
-        self._running = True
-        self._is_fast_path_busy = False
-        self._left: set[int] = set()  # not to be run any more: the next owner of their partitions reads them
-        self._credits_lock = threading.Lock()
-        self._credits = {lane: Credits(len(QUEUES)) for lane in LANES}
-        self._delivered = 0
+        self._context, self._scanner, self._inbox = context, scanner, inbox
+        self._tasks = tasks = TasksInFlight(context, producer, inbox, notes)
+        cache_bytes = context.settings.cache_mb << 20
+        self._queues = TaskQueues(context.keys, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
+        self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
+        self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
+        self.retried, self.died, self.envelope, self.in_hand = tasks.retried, tasks.died, tasks.envelope, tasks.keys
+        self.is_running, self.lose_ledger = tasks.runs, tasks.life.lose_ledger
+        self.is_resting = False
+        self.waiting: Mapping[tuple[str, str], int] = {}
+        self.tenant_news = threading.Event()
+        self._turning = threading.Lock()
+        self._has_tenants = self._is_connected = False
+        self._publish_s = 0.0
         self._thread = WatchedThread("flow", self._run, failed)
 
-    def start(
-        self, consumers: Sequence[LaneConsumer], complete_fired: Callable[[RecordPlace, Sequence[int]], None]
-    ) -> None:
-        """`complete_fired`: of delayed tasks that fired on this node."""
-        self._complete_fired = complete_fired
-        self._consumers = {consumer.topic: consumer for consumer in consumers}
+    def start(self, delayer: DueSource, connection: Connection) -> None:
+        self._delayer, self._connection = delayer, connection
+        self._context.limits.on_change = self._inbox.wake
+        self._context.keys.on_message = lambda peer, data: self._inbox.put(PeerMessage(peer, data))
         self._thread.start()
-
-    def retried(self) -> Mapping[str, int]:
-        """By handler."""
-        return dict(self._claimed.failures.retried)
-
-    def died(self) -> Mapping[str, int]:
-        """By handler."""
-        return Counter(dict(self._claimed.failures.dead)) + Counter(dict(self._tasks.buried))
 
     @property
     def counters(self) -> dict[str, int]:
-        """`overtaken`: marks that came after others had claimed the key: possible double effects."""
-        counters = {"delivered": self._delivered, **self._hand_over.counters, **self._tasks.counters}
-        for name, count in self._claimed.counters.items():
-            counters[name] = counters.get(name, 0) + count
-        counters["parked"] += self._sorter.parked
-        counters["moved"] = self._sorter.moved
-        counters["passed_on"] = self._sorter.passed_on
-        counters["overtaken"] += self._tasks.overtaken
-        counters["stray_words"] = self._claimed.flow.stray_count
-        counters["mark_retries"] = self._tasks.repeats + self._claimed.repeats
-        counters["store_retries"] = self._store.retries + self._store_of_claimed.retries
-        return counters
+        return {**self._queues.counters, **self._tasks.counters}
 
-    def take(self, lane: str, priority: str, wanted: int, *, taken_over: bool) -> int:
-        """How many records of this lane and priority may be delivered now, to the thread of their consumer; what it does not use is given
-        back. `taken_over`: some may have to be claimed, as a former owner may have begun them."""
-        held = self._consumers[task_topic(self._prefix, lane, DUE)].open_records if priority == DUE else None
-        return self._take(lane, priority, wanted, held, taken_over=taken_over)
+    @property
+    def summary(self) -> IndexSummary:
+        return self._queues.summary
 
-    def take_fired(self, lane: str, wanted: int, held: int) -> int:
-        """How many of so many tasks that are due on this node may run here now. `held`: those that do already."""
-        granted = self._take(lane, DUE, wanted, held, taken_over=True)
-        self.give_back(lane, DUE, 0)  # the others wait for nothing here
-        return granted
-
-    def _take(self, lane: str, priority: str, wanted: int, held: int | None, *, taken_over: bool) -> int:
-        held_bytes = self._tasks.flow.held_bytes + self._claimed.flow.held_bytes
-        if not self._running or self._not_taken or held_bytes > HELD_BYTES_MAX or self._claimed.flow.is_isolating:
-            return 0
-        room = self._room(Lane(lane)) - self._claimed.claiming[lane]
-        if taken_over:
-            room = min(room, CLAIMING_PLAIN_MAX - self._claimed.claiming_plain[lane])
-        if held is not None:
-            room = max(room, DUE_AHEAD_MAX - held)
-        with self._credits_lock:
-            return self._credits[lane].take(RANKS[priority], wanted, room, time.monotonic())
-
-    def give_back(self, lane: str, priority: str, count: int) -> None:
-        with self._credits_lock:
-            self._credits[lane].give_back(RANKS[priority], count)
-
-    def deliver(self, records: RawRecords) -> None:
-        self._inbox.deliver(records)
+    def offer_due(self, records: RawRecords) -> None:
+        """Run these due tasks from a delay tier if there is room. Each is later completed or given back."""
+        self._inbox.put(records)
 
     def revoked(self, place: RecordPlace) -> None:
-        self._inbox.revoked(place)
+        """Start no more of the due tasks from this place, and claim those that are running."""
+        self._inbox.put(place)
 
-    def is_running(self, key: int) -> bool:
-        return self._tasks.flow.is_running(key) or self._claimed.flow.state(key) is State.RUNNING
-
-    def envelope(self, key: int) -> Envelope | None:
-        """Of a task that is here and has not ended. Any thread."""
-        plain, claimed = self._tasks.flow.record(key), self._claimed.flow.record(key)
-        if plain is not None:
-            return plain[2]
-        return None if claimed is None else decode_envelope(claimed.value)
-
-    def in_hand(self, count: int) -> list[int]:
-        """Keys that run here or wait to, longest first, at most `count`."""
-        return [*self._tasks.flow.running(), *self._claimed.flow.keys()][:count]
+    def allot_tenants(self, allot: Callable[[TenantLimits], Allotted]) -> Allotted:
+        """Call `allot` between two turns of the flow thread."""
+        with self._turning:
+            allotted = allot(self._queues.tenants)
+            if self._queues.tenants.woken:
+                self._inbox.wake()
+        return allotted
 
     def stop_running(self) -> None:
-        """Call before the executor stops: from now on nothing is offered to it, what it returns is left alone."""
-        self._running = False
-        self._inbox.stop()
+        """Offer nothing more to the executor. Call this before the executor stops."""
+        self._tasks.is_running = False
+        self._inbox.put(Signal.STOP)
 
     def drain(self, timeout_s: float) -> bool:
-        """Waits until all that has run is marked and completed; False at the deadline."""
+        """Wait until every task that has run is marked and completed. Return False at the deadline."""
         deadline = time.monotonic() + timeout_s
-        while (open_tasks := self._open_count() > len(self._left)) and time.monotonic() < deadline:
-            if not self._thread.is_alive():
-                break
+        while len(self._tasks) and self._thread.is_alive() and time.monotonic() < deadline:
             time.sleep(DRAIN_LOOK_S)
-        return not open_tasks
-
-    def _open_count(self) -> int:
-        return len(self._tasks.flow) + len(self._claimed.flow)
+        return not len(self._tasks)
 
     def stop(self, timeout_s: float = 5.0) -> None:
         self._thread.stopping.set()
@@ -233,109 +151,120 @@ class FlowThread:
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            self._step()
+            now, tick_s = time.monotonic(), TICK_S if len(self._tasks) or self.waiting else IDLE_TICK_S
+            items = self._inbox.take(self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start())))
+            with self._turning:
+                self._turn(items, time.monotonic(), time.time_ns() // 1_000_000)
 
-    def _step(self) -> None:
-        now = time.monotonic()
-        tick_s = TICK_S if self._open_count() or self._not_taken else IDLE_TICK_S
-        wait_s = self._claimed.wait_s(now, self._tasks.wait_s(now, tick_s))
-        items = self._inbox.take(wait_s)
-        now = time.monotonic()
-        if self._cancels.has_news():
-            self._claimed.hear(claims.Unwanted(keys=self._cancels.unwanted()), now)
-        arrived = dict.fromkeys(LANES, 0)
+    def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
+        tasks, queues = self._tasks, self._queues
+        self._is_connected = not self._connection.is_cut_off
+        tasks.follow_cancellations(now)
         for item in items:
-            if isinstance(item, RawRecords):
-                arrived[item.place.lane] += len(item.offsets)
-            self._heed(item, now)
-        for what, places in self._store.stored(now):
-            self._tasks.stored(what, places)
-        again, self._tasks.again = self._tasks.again, []
-        for one in again:
-            self._arrived(RawRecords(one.place, [encode_key(one.key)], [one.value], [one.offset], 0), now)
-        for what_of_claimed, places in self._store_of_claimed.stored(now):
-            self._claimed.stored(what_of_claimed, places, now)
-        self._tasks.turn(now)
-        self._report_fast_path(now)
-        self._claimed.turn(now)
-        self._offer(now)
-        self._cancels.turn(now)
-        with self._credits_lock:
-            for lane, count in arrived.items():
-                self._credits[lane].arrived(count)
-        self._store.send_again(now)
-        self._store_of_claimed.send_again(now)
+            self._hear(item, now, wall_ms)
+        for copy, positions in self._copies.stored(now):
+            queues.copied(copy, positions)
+        self._copies.send_again(now)
+        self._settle(now)
+        if self._may_start() and queues.has_candidates():
+            bytes_room = HELD_BYTES_MAX - tasks.held_bytes
+            self._carry_out(queues.dispatch(tasks.capacity(), bytes_room, now, wall_ms), now)
+        tasks.turn(now)
+        self._settle(now)
+        self._carry_out(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
+        self._publish(now)
 
-    def _report_fast_path(self, now: float) -> None:
-        if (is_busy := len(self._tasks.flow) > 0) != self._is_fast_path_busy:
-            self._is_fast_path_busy = is_busy
-            self._claimed.hear(claims.FastPathBusy(is_busy=is_busy), now)
+    def _may_start(self) -> bool:
+        is_open = self._tasks.is_running and self._is_connected and not self.is_resting
+        return is_open and not self._tasks.life.is_isolating
 
-    def _heed(self, item: Item, now: float) -> None:
+    def _hear(self, item: Item, now: float, wall_ms: int) -> None:
+        tasks, queues = self._tasks, self._queues
         match item:
-            case RawRecords():
-                self._arrived(item, now)
             case DoneKeys(keys=keys, run_s=run_s):
-                self.tenants.ended(keys)
-                self._hand_over.done(keys, run_s, now)
+                self._charge_tenants(run_s.items())
+                tasks.hand_over.done(keys, run_s, now)
             case list():
-                self.tenants.ended(outcome.key for outcome in item if outcome.checked is None)
-                self._hand_over.ended(item if self._directory().all_know_zones else _without_zones(item), now)
+                self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
+                tasks.hand_over.ended(
+                    item if self._context.others.directory().all_know_zones else _without_zones(item), now
+                )
+            case Signal():
+                if item is Signal.STOP:
+                    tasks.stopping(now)
+            case PeerMessage(peer=peer, data=data):
+                self._carry_out(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
+            case RawRecords():
+                self._carry_out(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
             case RecordPlace():
-                self._hand_over.adopt(self._tasks.flow.running_of(item), now, is_revoked=True)
-                self._claimed.hear(claims.Revoked(place=item), now)
-            case Word.STOP:
-                self._claimed.hear(claims.Stopping(), now)
-            case Word.WAKE:
-                pass
+                tasks.revoke(item.origin, now)
+            case _:
+                self._carry_out(queues.hear(item, now, wall_ms), now)
 
-    def _arrived(self, records: RawRecords, now: float) -> None:
-        self._delivered += len(records.offsets)
-        for event in self._sorter.events(*records):
-            if isinstance(event, claims.Arrived):
-                self._report_fast_path(now)
-                self._hand_over.arrived(event, now)
-            else:
-                self._tasks.hear(event)
-
-    def _complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
-        if place.is_near:
-            self._complete_fired(place, offsets)
-        else:
-            self._consumers[place.topic].complete(place, offsets)
-
-    def _offer(self, now: float) -> None:
-        was_full = bool(self._not_taken)
-        runs, aside, again = self.tenants.sort(self._tasks.runs + self._claimed.runs, self._claimed.session, now)
-        runs = self._not_taken + runs if self._running else self._not_taken + runs + self.tenants.empty()
-        self._not_taken, self._tasks.runs, self._claimed.runs = [], [], []
-        if aside:
-            self._claimed.put_aside(aside, now)
-        runs, unwanted = self._cancels.sort(runs)
-        if again or unwanted:
-            self.tenants.ended([task.key for task in unwanted])
-            self._hand_over.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in again + unwanted], now)
-        if not runs:
+    def _charge_tenants(self, run_times: Iterable[tuple[int, float]]) -> None:
+        if not self._has_tenants:
             return
-        while runs and self._running:
-            try:
-                self._executor.offer(runs[:OFFER_TASKS_MAX])  # it takes all or none
-                del runs[:OFFER_TASKS_MAX]
-            except ExecutorFull as error:  # credit keeps below its bound, tasks that run again come on top
-                if not was_full:
-                    log.warning("executor_full", extra={"tasks": len(runs), "error": str(error)})
-                self._not_taken = runs
-                return
-            except ExecutorStopped:
-                if self._running:
-                    raise  # it broke: the node must end aloud
-        if not runs:
-            return
-        held = self._claimed.flow.keys()
-        self._claimed.returned([task for task in runs if task.key in held], now)
-        self._left.update(task.key for task in runs if task.key not in held)
+        capacity = self._context.executor.capacity()
+        for key, run_s in run_times:
+            if (place := self._tasks.place(key)) is not None:
+                self._queues.ran(place.queue, run_s - capacity.mean_s(*place.queue[:2]))
+
+    def _settle(self, now: float) -> None:
+        settled = self._tasks.settled
+        for each in settled:
+            report = self._queues.complete if isinstance(each, Complete) else self._queues.give_back
+            self._carry_out(report(each.place, each.offsets), now)
+        settled.clear()
+
+    def _carry_out(self, instructions: Sequence[Instruction], now: float) -> None:
+        tasks = self._tasks
+        for instruction in instructions:
+            match instruction:
+                case Deliver(records=records, claims=claims):
+                    self._queues.counters["delivered"] += len(records.offsets)
+                    self._has_tenants |= bool(records.place.queue.tenant)
+                    tasks.deliver(tasks.sorter.events(records, claims), now)
+                case Send(peer=peer, data=data):
+                    self._context.keys.send(peer, data)
+                case Progress():
+                    self._scanner.save(instruction)
+                case Reread():
+                    self._scanner.reread(instruction)
+                case TierResult(place=place, offsets=offsets, is_finished=is_finished):
+                    if is_finished:
+                        self._delayer.complete(place, offsets)
+                    else:
+                        self._delayer.give_back(place, offsets, instruction.was_dispatched)
+                case Discard(records=records, outcome=outcome):
+                    tasks.deliver(tasks.sorter.discard(records, outcome), now)
+                case Copy(keys=keys, values=values, partition=partition):
+                    topic = tasks_topic(self._context.settings.prefix)
+                    self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
+                case Revoke(origin=origin):
+                    tasks.revoke(origin, now)
+                case Vanished(place=place, tasks=count):
+                    _log.warning(
+                        "queued_tasks_deleted topic=%s partition=%d tasks=%d: Kafka no longer has these unfinished records",
+                        *(place.topic, place.partition, count),
+                    )
+                case _:
+                    assert_never(instruction)
+
+    def _publish(self, now: float) -> None:
+        if self._queues.tenants.has_news:
+            self._queues.tenants.has_news = False
+            self.tenant_news.set()
+        if now >= self._publish_s:
+            self._publish_s, state = now + TICK_S, self._tasks.state
+            waiting = self._queues.waiting() if self._may_start() else {}
+            paused, handlers = state.rules.paused, self._context.executor.handlers
+            self.waiting = {
+                work: count for work, count in waiting.items() if work[0] in handlers and work[0] not in paused
+            }
+            self._context.executor.expect(self.waiting)
+            self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX
 
 
 def _without_zones(outcomes: list[Outcome]) -> list[Outcome]:
-    """A node of 0.2 would pass the zones of a stored result on to clients that cannot decode them."""
+    """Remove time zones from results, because a 0.2 node would pass them on to clients that cannot decode them."""
     return [one._replace(result=split_zones(one.result)[0]) if one.result else one for one in outcomes]

@@ -6,15 +6,14 @@ to be claimed comes with its key, `TaskLife` has it from then on.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 from quorate.cluster.engine.life import events as claims
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.failed_runs import ENDINGS
 from quorate.cluster.engine.life.fast_path import Entry
-from quorate.cluster.engine.life.fast_path_events import LEVELS, Done, Ending, Ran
-from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import answered_of
+from quorate.cluster.engine.life.fast_path_events import Done, Ending, Ran
+from quorate.cluster.engine.life.record_sorter import task_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
@@ -22,7 +21,7 @@ from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
 from quorate.cluster.node.flow.run_notes import LONG_S, RunNotes
 from quorate.cluster.values.envelope import decode_envelope
 from quorate.cluster.values.history_block import RunState
-from quorate.executor import Outcome, Status, Task
+from quorate.executor import Outcome, Status
 
 
 class HandOver:
@@ -33,13 +32,13 @@ class HandOver:
         tasks: FastPathTasks,
         claimed: ClaimedTasks,
         cancels: CancelReporter,
-        sorter: RecordSorter,
+        handlers: Container[str],
         terms: HandlerTerms,
         notes: RunNotes,
     ) -> None:
         self.counters = {Ending.DIED.value: 0, Ending.LOST.value: 0}
         self._tasks, self._claimed = tasks, claimed
-        self._cancels, self._sorter, self._terms, self._notes = cancels, sorter, terms, notes
+        self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
 
     def arrived(self, event: claims.Arrived, now: float) -> None:
         """A key has its place in one core only."""
@@ -73,21 +72,7 @@ class HandOver:
     def _record(self, key: int, entry: Entry) -> Record:
         place, offset, value = entry
         one = decode_envelope(value)
-        level = LEVELS[place.priority]
-        answered = answered_of(one.options) if one.after else 0
-        task = Task(
-            key,
-            key,
-            0,
-            one.handler,
-            one.arguments,
-            one.kind,
-            level,
-            expires_ms=one.expires_ms,
-            trace=one.trace,
-            metadata=one.metadata,
-            answered=answered,
-        )
+        task = task_of(key, one, place.queue.priority)
         return Record(task, one.after, place, offset, self._terms.terms_if_any(one.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
@@ -142,17 +127,13 @@ class HandOver:
             ending = Ending.CANCELLED  # however it ended: it is not tried again
         if ending is Ending.DIED or ending is Ending.LOST:
             self.counters[ending.value] += 1
-        found = self._tasks.flow.record(outcome.key)
-        if found is None:
+        place = self._tasks.flow.place(outcome.key)
+        if place is None:
             return False
-        if ending in (Ending.FAILED, Ending.DIED):
+        # If the node has the handler, only some of its workers lack it.
+        if ending in (Ending.FAILED, Ending.DIED) or (
+            ending is Ending.MISSING and place.queue.handler in self._handlers
+        ):
             return True
-        way = None
-        if ending in (Ending.RETURNED, Ending.MISSING):
-            place, value, envelope = found
-            way = self._sorter.way_again(place, outcome.key, value, envelope)
-            if ending is Ending.MISSING and way is None:
-                return True  # only some of its workers have the handler
-            ending = Ending.RETURNED
-        self._tasks.hear(Ran(key=outcome.key, ending=ending, way=way))
+        self._tasks.hear(Ran(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending))
         return False

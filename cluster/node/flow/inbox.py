@@ -1,4 +1,4 @@
-"""What reaches the flow thread, in one queue: any thread may call it, and nothing waits (shell)."""
+"""The flow thread's only input queue. Any thread may add to it, and adding never waits (shell)."""
 
 from __future__ import annotations
 
@@ -7,43 +7,54 @@ import queue
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from quorate.cluster.values.log_events import LogEvent, Scanned
 from quorate.cluster.values.records import RawRecords, RecordPlace
 from quorate.executor import Outcome
 
 ITEMS_MAX = 1000  # in one turn
+SCANS_MAX = 24  # batches that the flow thread has not indexed yet
 
 
-class Word(enum.Enum):
-    WAKE = "wake"  # an answer lies ready
-    STOP = "stop"  # the node stops: nothing begins any more
+class Signal(enum.Enum):
+    WAKE = "wake"  # something has changed that the flow thread looks at in every turn
+    STOP = "stop"  # the node is stopping, so nothing starts any more
 
 
 class DoneKeys(NamedTuple):
-    """Their runs returned None. `run_s`: for how long those ran that did not end at once."""
+    """Tasks that returned None. `run_s` has the run times of those that took a millisecond or more."""
 
     keys: list[int]
     run_s: Mapping[int, float]
 
 
-Item = RawRecords | list[Outcome] | DoneKeys | RecordPlace | Word
+class PeerMessage(NamedTuple):
+    peer: str
+    data: bytes
+
+
+# `RawRecords` are due tasks from a delay tier, and a `RecordPlace` revokes those of them that came from there.
+Item = LogEvent | PeerMessage | RawRecords | RecordPlace | list[Outcome] | DoneKeys | Signal
 
 
 class FlowInbox:
+    """`is_index_full` is set by the flow thread, and stops the scanner."""
+
     def __init__(self) -> None:
         self._items: queue.SimpleQueue[Item] = queue.SimpleQueue()
         self._run_s: Mapping[int, float] = {}  # of the next `done`
+        self._scans_put = self._scans_taken = 0  # each is written by one thread
+        self.is_index_full = False
 
-    def deliver(self, records: RawRecords) -> None:
-        self._items.put(records)
+    def put(self, event: Item) -> None:
+        if type(event) is Scanned:
+            self._scans_put += 1
+        self._items.put(event)
 
-    def revoked(self, place: RecordPlace) -> None:
-        self._items.put(place)
-
-    def ended(self, outcomes: list[Outcome]) -> None:
-        self._items.put(outcomes)
+    def has_room(self) -> bool:
+        return self._scans_put - self._scans_taken < SCANS_MAX and not self.is_index_full
 
     def ran(self, run_times: list[tuple[int, float]]) -> None:
-        """Said just before `done`, on the same thread."""
+        """The executor calls this just before `done`, on the same thread."""
         self._run_s = dict(run_times)
 
     def done(self, keys: list[int]) -> None:
@@ -51,13 +62,10 @@ class FlowInbox:
         self._items.put(DoneKeys(keys, run_s))
 
     def wake(self) -> None:
-        self._items.put(Word.WAKE)
-
-    def stop(self) -> None:
-        self._items.put(Word.STOP)
+        self._items.put(Signal.WAKE)
 
     def take(self, wait_s: float) -> list[Item]:
-        """Waits for the first at most so long."""
+        """Return what has arrived, after waiting up to `wait_s` for the first item."""
         items: list[Item] = []
         try:
             items.append(self._items.get(timeout=wait_s))
@@ -65,4 +73,5 @@ class FlowInbox:
                 items.append(self._items.get_nowait())
         except queue.Empty:
             pass
+        self._scans_taken += sum(type(item) is Scanned for item in items)
         return items

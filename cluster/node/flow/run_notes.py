@@ -64,7 +64,7 @@ class RunNotes:
         self._is_kept, self._now_ms = is_kept, now_ms
         self._noted: deque[EndedRun] = deque(maxlen=NOTED_MAX)  # each step of it is atomic
         self._told_left_out = 0
-        self._allowed, self._of_parked = Allowance(), Allowance()
+        self._allowed = Allowance()
         self._failed: dict[
             int, tuple[int, float]
         ] = {}  # what follows is not decided yet: when it ended, how long it ran
@@ -72,7 +72,7 @@ class RunNotes:
     def take(self) -> tuple[list[EndedRun], int]:
         """What was noted since the last call, and how many runs that ended well were not. For one other thread."""
         runs = [self._noted.popleft() for _ in range(len(self._noted))]
-        before, self._told_left_out = self._told_left_out, self._allowed.left_out + self._of_parked.left_out
+        before, self._told_left_out = self._told_left_out, self._allowed.left_out
         return runs, self._told_left_out - before
 
     def cancelled(self, keys: Sequence[int]) -> None:
@@ -80,12 +80,6 @@ class RunNotes:
         if self._is_kept:
             now_ms = self._now_ms()
             self._noted.extend(EndedRun(key, "", "", RunState.CANCELLED, 0, now_ms, now_ms) for key in keys)
-
-    def purged(self, records: Mapping[int, bytes]) -> None:
-        """These were parked. For one other thread."""
-        if self._is_kept:
-            keys = self._of_parked.choose(list(records), NO_TIMES, self._now_ms())
-            self.ended(keys, [records[key] for key in keys], RunState.CANCELLED)
 
     # On the flow thread.
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 
 from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
 from quorate.cluster.engine.tables.totals import RATE, RATE_UNITS, totals_of
+from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.watched_thread import WatchedThread
@@ -25,9 +26,16 @@ TURN_S = 2.0  # of what cannot be divided among the nodes
 
 class SharedTotals:
     def __init__(
-        self, limits: LimitsInForce, keys: KeyService, executor: Executor, *, failed: Callable[[BaseException], None]
+        self,
+        limits: LimitsInForce,
+        keys: KeyService,
+        executor: Executor,
+        flow: FlowThread,
+        *,
+        failed: Callable[[BaseException], None],
     ) -> None:
         self._limits, self._executor, self._held = limits, executor, HeldShares(keys)
+        self._flow = flow
         self._in_force: Mapping[str, int] = {}
         self._thread = WatchedThread("totals", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
@@ -56,6 +64,7 @@ class SharedTotals:
         asked: dict[str, Asked] = {}
         for subject, total in totals.items():
             queued, running = use[_handler(subject)]
+            queued += sum(count for (handler, _), count in self._flow.waiting.items() if handler == _handler(subject))
             used = Used(queued, running, self._in_force.get(subject, 0))
             if subject.startswith(RATE):  # who has work for it could use all
                 used = Used(total if queued else 0)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from quorate.cluster.engine.load.tenant_queues import Allotted
-from quorate.cluster.node.flow.tenant_gate import TenantGate
+from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
+from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
@@ -23,21 +23,21 @@ NEW_MAX = 50
 
 
 class TenantLeases:
-    def __init__(self, gate: TenantGate, keys: KeyService, *, failed: Callable[[BaseException], None]) -> None:
-        self._gate, self._held = gate, HeldShares(keys)
+    def __init__(self, flow: FlowThread, keys: KeyService, *, failed: Callable[[BaseException], None]) -> None:
+        self._flow, self._held = flow, HeldShares(keys)
         self._thread = WatchedThread("tenants", self._run, failed)
         self.start = self._thread.start
 
     def stop(self) -> None:
         self._thread.stopping.set()
-        self._gate.has_news.set()
+        self._flow.tenant_news.set()
         self._thread.stop()
 
     def _run(self) -> None:
         rest_s = REST_S
         while not self._thread.stopping.is_set():
-            self._gate.has_news.wait(rest_s)
-            self._gate.has_news.clear()
+            self._flow.tenant_news.wait(rest_s)
+            self._flow.tenant_news.clear()
             while self._look() and not self._thread.stopping.is_set():
                 pass
             rest_s = LOOK_S if self._held.names() else REST_S
@@ -45,14 +45,13 @@ class TenantLeases:
     def _look(self) -> bool:
         """True: the ledger has answered, so there is more to allot."""
         if not self._held.is_leased():
-            self._gate.close()
+            self._flow.allot_tenants(TenantLimits.stop)
             return False
         held, turn = self._held, int(time.time() / TURN_S)
         if not held.is_known():
             return False
-        return self._ask(
-            self._gate.allot(lambda queues: queues.allot(held.session, held.mine, held.names(), held.others, turn))
-        )
+        state = held.session, held.mine, held.names(), held.others, turn, time.monotonic()
+        return self._ask(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
     def _ask(self, allotted: Allotted) -> bool:
         held, (totals, asked) = self._held, allotted

@@ -27,18 +27,18 @@ KAFKA_S = 15.0
 _log = logging.getLogger(__name__)
 
 
+def has_legacy_topics(settings: NodeSettings) -> bool:
+    """Return whether Kafka has the topics of an older version. Raises `Unavailable`."""
+    _, metadata = connect(settings.kafka_access, KAFKA_S)
+    return any(topic in metadata.topics for topic in legacy_topics(settings.prefix))
+
+
 def may_have_old_nodes(settings: NodeSettings) -> bool:
-    """Return whether Kafka has the topics of an older version and shows no sign of the switch.
+    """Return whether Kafka shows no sign of the switch, in a cluster that has legacy topics. Raises `Unavailable`.
 
     A record in the task topic proves the switch even if the ledger was lost, or restored from an earlier backup.
-
-    Raises:
-        Unavailable: Kafka did not respond in time.
     """
-    kafka, prefix = settings.kafka_access, settings.prefix
-    _, metadata = connect(kafka, KAFKA_S)
-    has_old_topics = any(topic in metadata.topics for topic in legacy_topics(prefix))
-    return has_old_topics and not has_had_records(kafka, [tasks_topic(prefix)], timeout_s=KAFKA_S)
+    return not has_had_records(settings.kafka_access, [tasks_topic(settings.prefix)], timeout_s=KAFKA_S)
 
 
 class Upgrade:

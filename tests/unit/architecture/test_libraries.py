@@ -14,7 +14,6 @@ HOMES = {  # library -> the files, or folders, that may import it
         "cluster/kafka/",
         "cluster/node/delays/delayer.py",
         "cluster/node/delays/delay_lookup.py",
-        "cluster/node/parked_reader.py",
     ),
     "cryptography": (
         "consensus/transport/authority.py",

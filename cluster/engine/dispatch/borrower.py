@@ -1,0 +1,134 @@
+"""The borrower's side of a loan: the offers of other nodes, open requests, and the loans in progress.
+
+A node asks only for tasks that its executor has room for, and never lends a borrowed task onward.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+from quorate.cluster.engine.dispatch.instructions import Send
+from quorate.cluster.engine.dispatch.loan_messages import (
+    SILENCE_S,
+    STATUS_EVERY_S,
+    Ask,
+    Holding,
+    Loan,
+    Offers,
+    Settle,
+    encode_message,
+)
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.records import RecordPlace, Source
+
+ASK_S = 0.5  # worker slots are reserved for an unanswered request for this long
+ASKS_PER_PEER_MAX = 4
+
+
+@dataclass(slots=True)
+class _Borrowed:
+    """A loan with `open` unsettled records. `finished` and `returned` are offsets that the owner is yet to hear of."""
+
+    peer: str
+    open: int
+    finished: list[int] = field(default_factory=list)
+    returned: list[int] = field(default_factory=list)
+
+
+class Borrower:
+    """What this node may borrow and has borrowed. `first_number` must differ between processes.
+
+    Attributes:
+        asks: Unanswered requests by number, with their peers and deadlines.
+        woken: Queues that may be asked for now. The caller takes them out.
+    """
+
+    def __init__(self, first_number: int) -> None:
+        self.asks: dict[int, tuple[str, Ask, float]] = {}
+        self.woken: dict[QueueId, None] = {}
+        self._offers: dict[str, dict[QueueId, int]] = {}
+        self._heard_s: dict[str, float] = {}
+        self._loans: dict[int, _Borrowed] = {}
+        self._unreported: dict[int, None] = {}
+        self._numbers = count(first_number)
+        self._status_s = 0.0
+
+    def is_offered(self, queue: QueueId) -> bool:
+        return any(offers.get(queue) for offers in self._offers.values())
+
+    def offered(self) -> Counter[tuple[str, str]]:
+        """Return the number of tasks on offer by handler and kind."""
+        found: Counter[tuple[str, str]] = Counter()
+        for offers in self._offers.values():
+            for queue, tasks in offers.items():
+                found[queue.handler, queue.kind] += tasks
+        return found
+
+    def loans(self) -> list[int]:
+        return list(self._loans)
+
+    def hear_offers(self, peer: str, offers: Offers, now: float) -> None:
+        self._offers[peer], self._heard_s[peer] = dict(offers.queues), now
+        self.woken |= dict.fromkeys(self._offers[peer])
+
+    def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
+        """Ask the node with the most tasks of this queue. Return how many were requested, or None if none is offered."""
+        busy = Counter(peer for peer, _, _ in self.asks.values())
+        offered, peer = max(
+            ((offers.get(queue, 0), peer) for peer, offers in self._offers.items() if busy[peer] < ASKS_PER_PEER_MAX),
+            default=(0, ""),
+        )
+        if not offered:
+            return None
+        ask = Ask(next(self._numbers), queue, min(tasks, offered))
+        self._offers[peer][queue] -= ask.tasks
+        self.asks[ask.number] = peer, ask, now + ASK_S
+        return ask.tasks, Send(peer, encode_message(ask))
+
+    def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordPlace]:
+        """Record an answer. Return its request, or None if it came too late, and the place of its records."""
+        asked = self.asks.get(loan.number)
+        ask = self.asks.pop(loan.number)[1] if asked is not None and asked[0] == peer else None
+        if ask is not None and peer in self._offers:
+            self._offers[peer][ask.queue] = loan.remaining
+            self.woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
+        if loan.offsets:
+            self._loans[loan.number] = _Borrowed(peer, len(loan.offsets))
+        queue = QueueId("") if ask is None else ask.queue
+        return ask, RecordPlace(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
+
+    def settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
+        borrowed = self._loans[place.assignment]
+        (borrowed.finished if is_finished else borrowed.returned).extend(offsets)
+        borrowed.open -= len(offsets)
+        self._unreported[place.assignment] = None
+
+    def expire(self, now: float) -> list[Ask]:
+        """Forget the offers of silent nodes, and return the requests that were not answered in time."""
+        late = [self.asks.pop(number) for number, (_, _, until_s) in list(self.asks.items()) if now >= until_s]
+        silent = [peer for peer, heard_s in self._heard_s.items() if now - heard_s > SILENCE_S]
+        for peer in (*silent, *(peer for peer, _, _ in late)):
+            self._offers.pop(peer, None)
+            self._heard_s.pop(peer, None)
+        return [ask for _, ask, _ in late]
+
+    def report(self, now: float) -> list[Send]:
+        """Tell the owners what was settled, and at regular intervals which loans are still in progress."""
+        messages = []
+        for number in self._unreported:
+            borrowed = self._loans[number]
+            messages.append(Send(borrowed.peer, encode_message(Settle(number, borrowed.finished, borrowed.returned))))
+            borrowed.finished, borrowed.returned = [], []
+            if not borrowed.open:
+                del self._loans[number]
+        self._unreported.clear()
+        if self._loans and now >= self._status_s:
+            self._status_s = now + STATUS_EVERY_S
+            by_peer: dict[str, list[int]] = {}
+            for number, borrowed in self._loans.items():
+                by_peer.setdefault(borrowed.peer, []).append(number)
+            messages += [Send(peer, encode_message(Holding(numbers))) for peer, numbers in by_peer.items()]
+        return messages

@@ -1,0 +1,131 @@
+"""What `TaskQueues` asks its shell to do, and what it needs to know about the node."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Container, Hashable, Mapping, Sequence
+from typing import NamedTuple, Protocol
+
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.values.log_events import Progress, Reread
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.consensus import Claim, SessionView
+
+Origin = tuple[Source, int]
+
+
+class Deliver(NamedTuple):
+    """Start these tasks. None of them was executed, and `claims` has the ledger's entries for their keys."""
+
+    records: RawRecords
+    claims: Mapping[int, Claim]
+
+
+class Discard(NamedTuple):
+    """Mark these tasks with `outcome` without running them, and then complete them."""
+
+    records: RawRecords
+    outcome: str
+
+
+class Copy(NamedTuple):
+    """Write `values` to the task topic with `acks=all`, and then call `copied`.
+
+    They replace the records at `offsets`. `partition` is None if each goes to the partition of its key.
+    """
+
+    place: RecordPlace
+    offsets: Sequence[int]
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
+    partition: int | None
+
+
+class Revoke(NamedTuple):
+    """Start no more of the tasks that came from this origin, and claim those that are running."""
+
+    origin: Origin
+
+
+class Send(NamedTuple):
+    """Send a message to another node. It may be lost."""
+
+    peer: str
+    data: bytes
+
+
+class TierResult(NamedTuple):
+    """Report to the delayer that due tasks are finished, or are to be written to the task topic."""
+
+    place: RecordPlace
+    offsets: Sequence[int]
+    is_finished: bool
+    was_dispatched: bool = False
+
+
+class Vanished(NamedTuple):
+    """Log that unfinished records are no longer in Kafka."""
+
+    place: RecordPlace
+    tasks: int
+
+
+Instruction = Deliver | Discard | Copy | Revoke | Send | TierResult | Vanished | Reread | Progress
+
+
+class Ledger(Protocol):
+    """The reads of the local replica that dispatching needs. `KeyService` provides them."""
+
+    @property
+    def session(self) -> int | None: ...
+
+    def executed(self, keys: Sequence[int]) -> list[bool]: ...
+
+    def claims_among(self, keys: Sequence[int]) -> list[Claim]: ...
+
+    def sessions(self) -> list[SessionView]: ...
+
+    def doubts_ended(self) -> int: ...
+
+
+class Slots(Protocol):
+    """The executor's free capacity. `quorate.executor.Capacity` provides it."""
+
+    def room(self, handler: str, kind: str) -> int: ...
+
+    def reserve(self, handler: str, kind: str, count: int) -> None: ...
+
+    def mean_s(self, handler: str, kind: str) -> float: ...
+
+    def group(self, handler: str, kind: str) -> Hashable: ...
+
+    def is_long(self, handler: str, kind: str) -> bool: ...
+
+
+class NodeState(Protocol):
+    """The current state of the node that dispatches."""
+
+    @property
+    def rules(self) -> OperatorRules: ...
+
+    @property
+    def in_flight(self) -> Container[int]:
+        """The keys that were delivered here and are neither completed nor given back."""
+
+    def keys_from(self, origin: Origin) -> Collection[int]:
+        """Return the keys in flight that came from this origin."""
+
+    def peers(self) -> Collection[str]:
+        """Return the addresses of the connected nodes."""
+
+    def is_paused(self, queue: QueueId) -> bool: ...
+
+    def can_run(self, queue: QueueId) -> bool:
+        """Return whether this node has the queue's handler, in a version that should take its tasks."""
+
+    def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
+        """Return the rename that applies to a handler which no node has, and the new handler's lane."""
+
+    def cancellations(self) -> int:
+        """Return a number that changes whenever tasks are cancelled."""

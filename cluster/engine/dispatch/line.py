@@ -1,0 +1,165 @@
+"""The unfinished tasks of one queue in one partition: their offsets, and the cached bodies of the first ones."""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import islice
+
+from pyroaring import BitMap64
+
+from quorate.cluster.values.log_record import RecordGroup
+from quorate.cluster.values.records import RecordPlace
+
+RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
+CHUNK_OVERHEAD_BYTES = 350
+PREFETCH_BYTES = 4 << 20
+
+
+@dataclass(slots=True)
+class _Chunk:
+    """Cached records that were read together. Those before `taken` have been dispatched."""
+
+    group: RecordGroup
+    stored_ms: int
+    size: int
+    taken: int = 0
+
+    def waiting(self) -> Sequence[int]:
+        return self.group.offsets[self.taken :]
+
+
+class Line:
+    """One queue's part of a partition.
+
+    An open offset is either *waiting* or has been taken, which means that it is in flight, lent or held. A waiting
+    offset is either cached or in `uncached`.
+
+    Attributes:
+        since_ms: When the oldest waiting task was stored, as far as that is known.
+        appetite: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
+        suspects: How many more tasks to claim because a dead owner may have been running them.
+        swept_below: The sweep has seen the open offsets below this one.
+    """
+
+    __slots__ = (
+        *("_chunks", "appetite", "cached", "cached_bytes", "open", "place", "record_bytes"),
+        *("since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
+    )
+
+    def __init__(self, place: RecordPlace, *, suspects: int, now: float) -> None:
+        self.place, self.suspects = place, suspects
+        self.open, self.uncached = BitMap64(), BitMap64()
+        self._chunks: deque[_Chunk] = deque()
+        self.cached = self.cached_bytes = self.since_ms = self.appetite = self.swept_below = 0
+        self.record_bytes = 0.0
+        self.used_s, self.swept_s = float("-inf"), now
+
+    @property
+    def waiting(self) -> int:
+        return self.cached + len(self.uncached)
+
+    @property
+    def is_hungry(self) -> bool:
+        """Whether to read more bodies now. Tasks that were given back are read even if later ones are cached."""
+        if not (self.uncached and self.appetite):
+            return False
+        is_low = self.cached < self.appetite and self.cached_bytes < PREFETCH_BYTES
+        return is_low or (bool(self._chunks) and self.uncached.min() < self._chunks[0].group.offsets[0])
+
+    def append(self, group: RecordGroup, offsets: BitMap64, size: int, stored_ms: int) -> None:
+        """Add newly scanned records, whose values take `size` bytes. They are cached unless earlier ones are not."""
+        if not self.waiting:
+            self.since_ms = stored_ms
+        before = len(self.open)
+        self.open |= offsets
+        self.record_bytes = (before * self.record_bytes + size) / (before + len(offsets))
+        if self.uncached:
+            self.uncached |= offsets
+        else:
+            self._chunks.append(self._chunk(group, size, stored_ms))
+
+    def fill(self, group: RecordGroup, stored_ms: int) -> None:
+        """Cache the bodies of records that were read again. All of them must be in `uncached`."""
+        self.uncached -= BitMap64(group.offsets)
+        chunk = self._chunk(group, sum(map(len, group.values)), stored_ms)
+        insort(self._chunks, chunk, key=lambda each: each.group.offsets[0])
+
+    def take(self, count: int, bytes_max: int) -> RecordGroup:
+        """Remove up to `count` cached records and about `bytes_max` bytes from the head, but at least one record."""
+        offsets: list[int] = []
+        keys: list[bytes] = []
+        values: list[bytes] = []
+        while self._chunks and len(offsets) < count and bytes_max > 0:
+            chunk = self._chunks[0]
+            group, each_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
+            fitting = max(not offsets, bytes_max // each_bytes)
+            part = slice(chunk.taken, chunk.taken + min(count - len(offsets), fitting))
+            offsets += group.offsets[part]
+            keys += group.keys[part]
+            values += group.values[part]
+            if part.stop < len(group.offsets):
+                chunk.taken = part.stop
+                break
+            bytes_max -= (len(group.offsets) - chunk.taken) * each_bytes
+            self.cached_bytes -= self._chunks.popleft().size
+        self.cached -= len(offsets)
+        if self._chunks:
+            self.since_ms = self._chunks[0].stored_ms
+        return RecordGroup(self.place.queue, offsets, keys, values)
+
+    def evict(self, size: int) -> None:
+        """Drop cached bodies from the tail until `size` bytes are free or none is left."""
+        keep_bytes = self.cached_bytes - size
+        while self._chunks and self.cached_bytes > keep_bytes:
+            self._uncache(self._chunks.pop())
+
+    def remove_waiting(self, offsets: BitMap64) -> BitMap64:
+        """Take those of `offsets` that are waiting, and return them."""
+        last, kept = offsets.max(), []
+        while self._chunks and self._chunks[0].group.offsets[0] <= last:
+            chunk = self._chunks.popleft()
+            if offsets.intersect(BitMap64(chunk.waiting())):
+                self._uncache(chunk)
+            else:
+                kept.append(chunk)
+        self._chunks.extendleft(reversed(kept))
+        found = self.uncached & offsets
+        self.uncached -= found
+        return found
+
+    def next_to_read(self) -> tuple[int, int]:
+        """Return the range of offsets that holds the next bodies to cache."""
+        wanted = list(islice(self.uncached, 2 * self.appetite))
+        return wanted[0], wanted[-1] + 1
+
+    def _chunk(self, group: RecordGroup, size: int, stored_ms: int) -> _Chunk:
+        size += CHUNK_OVERHEAD_BYTES + RECORD_OVERHEAD_BYTES * len(group.offsets)
+        self.cached += len(group.offsets)
+        self.cached_bytes += size
+        return _Chunk(group, stored_ms, size)
+
+    def _uncache(self, chunk: _Chunk) -> None:
+        offsets = chunk.waiting()
+        self.uncached.update(offsets)
+        self.cached -= len(offsets)
+        self.cached_bytes -= chunk.size
+
+
+def select(group: RecordGroup, positions: Sequence[int]) -> RecordGroup:
+    """Return the records at these positions of a group."""
+    if len(positions) == len(group.offsets):
+        return group
+    offsets, keys, values = group.offsets, group.keys, group.values
+    return RecordGroup(
+        group.queue, [offsets[at] for at in positions], [keys[at] for at in positions], [values[at] for at in positions]
+    )
+
+
+def among(group: RecordGroup, offsets: BitMap64) -> RecordGroup:
+    """Return the records of a group that have one of these offsets."""
+    if BitMap64(group.offsets).issubset(offsets):
+        return group
+    return select(group, [at for at, offset in enumerate(group.offsets) if offset in offsets])

@@ -1,0 +1,104 @@
+"""The messages with which nodes lend tasks to each other. Any of them may be lost.
+
+Each is a msgpack array of a tag and the message's fields. A receiver ignores unknown tags and further fields, so that
+later versions can add both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import msgpack
+
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.log_record import decode_queue
+from quorate.cluster.values.queues import QueueId
+
+STATUS_EVERY_S = 0.5
+SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
+
+
+class Offers(NamedTuple):
+    """From an owner: queues with waiting tasks, and how many each has. It replaces the previous offers."""
+
+    queues: Sequence[tuple[QueueId, int]]
+
+
+class Ask(NamedTuple):
+    """From a borrower: a request for up to `tasks` tasks. `number` identifies the loan."""
+
+    number: int
+    queue: QueueId
+    tasks: int
+
+
+class Loan(NamedTuple):
+    """From an owner: the answer to an `Ask`, possibly without any task.
+
+    `remaining` tasks of the queue can still be asked for. Without `values`, the borrower reads them from Kafka.
+    """
+
+    number: int
+    remaining: int
+    topic: str = ""
+    partition: int = 0
+    offsets: Sequence[int] = ()
+    keys: Sequence[bytes] = ()
+    values: Sequence[bytes] = ()
+    suspect_below: int = 0
+    waited_ms: int = 0
+
+
+class Settle(NamedTuple):
+    """From a borrower: the offsets of a loan that it has finished, and those that it gives back."""
+
+    number: int
+    finished: Sequence[int]
+    returned: Sequence[int]
+
+
+class Holding(NamedTuple):
+    """From a borrower: the loans that it is still working on."""
+
+    numbers: Sequence[int]
+
+
+Message = Offers | Ask | Loan | Settle | Holding
+
+
+def encode_message(message: Message) -> bytes:
+    return bytes(msgpack.packb([type(message).__name__, *message]))
+
+
+def decode_message(data: bytes) -> Message | None:
+    """Return the message, or None if it is damaged or unknown."""
+    try:
+        return _message(msgpack.unpackb(data))
+    except (RecordError, ValueError, TypeError, msgpack.UnpackException):
+        return None
+
+
+def _message(fields: Any) -> Message | None:
+    match fields:
+        case ["Offers", list(rows), *_]:
+            offers = [(decode_queue(queue), tasks) for queue, tasks in rows]
+            return Offers(offers) if _are_counts([tasks for _, tasks in offers]) else None
+        case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
+            return Ask(number, decode_queue(queue), tasks)
+        case ["Loan", number, remaining, str(topic), partition, offsets, list(keys), list(values), below, waited, *_]:
+            is_whole = _are_counts(offsets) and len(keys) == len(offsets) and len(values) in (0, len(keys))
+            is_typed = _are_counts([number, remaining, partition, below, waited]) and {*map(type, keys + values)} <= {
+                bytes
+            }
+            if is_whole and is_typed:
+                return Loan(number, remaining, topic, partition, offsets, keys, values, below, waited)
+        case ["Settle", int(number), finished, returned, *_] if _are_counts(finished) and _are_counts(returned):
+            return Settle(number, finished, returned)
+        case ["Holding", numbers, *_] if _are_counts(numbers):
+            return Holding(numbers)
+    return None
+
+
+def _are_counts(numbers: Any) -> bool:
+    return isinstance(numbers, list) and {*map(type, numbers)} <= {int} and min(numbers, default=0) >= 0

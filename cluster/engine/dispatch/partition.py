@@ -1,0 +1,101 @@
+"""One owned partition: its unfinished offsets by queue, what may be committed, and when to write a checkpoint."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from pyroaring import BitMap64
+
+from quorate.cluster.engine.dispatch.line import Line
+from quorate.cluster.values.checkpoint import Checkpoint, OpenOffsets
+from quorate.cluster.values.log_events import Opened, Progress
+from quorate.cluster.values.queues import QueueId
+
+CHECKPOINT_EVERY_S = 2.0
+CHECKPOINT_BYTES_PER_S = 50_000  # large checkpoints are written less often
+CHECKPOINT_BYTES_PER_QUEUE = 100
+SAMPLE_BYTES_MIN = 64 << 10
+SAMPLES = 1000  # roughly, between the oldest unfinished record and the end of the log
+
+
+class Partition:
+    """The state of one assignment.
+
+    Attributes:
+        open: All unfinished offsets below `position`.
+        position: The offset after the last scanned record.
+        end: The end of the log when the partition was opened.
+        is_leaving: Whether the partition is being handed over, so that nothing more of it is dispatched.
+        changes: Counts the scans and completions, so that an unchanged partition gets no new checkpoint.
+    """
+
+    def __init__(self, opened: Opened, now: float) -> None:
+        self.id, self.end, self.is_clean = opened.partition, opened.end, opened.is_clean
+        self.lines: dict[QueueId, Line] = {}
+        self.open = BitMap64()
+        self.position = self._reported = opened.start
+        self.is_leaving = False
+        self.changes = self._checkpointed_changes = 0
+        self._checkpoint_s, self._earlier_position = now + CHECKPOINT_EVERY_S, opened.start
+        # Pairs of an offset and the number of bytes scanned before it.
+        self._samples = deque([(opened.start, 0)])
+        self._scanned_bytes = 0
+
+    @property
+    def oldest(self) -> int:
+        """The offset to commit: the oldest unfinished one, or the scan position."""
+        return int(self.open.min()) if self.open else self.position
+
+    def advance(self, position: int, size: int) -> None:
+        """Record that the log has been read up to `position`, which took `size` more bytes."""
+        self.position = max(self.position, position)
+        self._scanned_bytes += size
+        step = max(SAMPLE_BYTES_MIN, (self._scanned_bytes - self._samples[0][1]) // SAMPLES)
+        if self._scanned_bytes - self._samples[-1][1] >= step:
+            self._samples.append((self.position, self._scanned_bytes))
+
+    def live_bytes(self) -> int:
+        return int(sum(len(line.open) * line.record_bytes for line in self.lines.values()))
+
+    def finished_bytes(self) -> int:
+        """Estimate the size of the finished records that Kafka must keep because an older one is unfinished."""
+        oldest, samples = self.oldest, self._samples
+        self._trim_samples(oldest)
+        (first, before), (stop, after) = samples[0], samples[1] if len(samples) > 1 else self._last_sample()
+        before += (after - before) * (oldest - first) // max(1, stop - first)
+        return max(0, self._scanned_bytes - before - self.live_bytes())
+
+    def progress(self, now: float, *, is_last: bool = False) -> Progress | None:
+        """Return what to commit, or None if nothing has changed.
+
+        A checkpoint is included only if some task has stayed unfinished for a whole checkpoint interval. Otherwise the
+        committed offset is recent enough.
+        """
+        oldest, checkpoint = self.oldest, None
+        self._trim_samples(oldest)
+        if is_last or now >= self._checkpoint_s:
+            size = min(2 * len(self.open), (self.position - oldest) // 8) + CHECKPOINT_BYTES_PER_QUEUE * len(self.lines)
+            if oldest < self._earlier_position and self.changes != self._checkpointed_changes:
+                checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
+                self._scanned_bytes += size
+            self._checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
+            self._earlier_position = self.position
+        if oldest == self._reported and checkpoint is None and not is_last:
+            return None
+        self._reported = oldest
+        return Progress(self.id, oldest, checkpoint, is_last)
+
+    def _checkpoint(self) -> Checkpoint:
+        queues = []
+        for queue, line in self.lines.items():
+            offsets = line.open.copy()
+            offsets.run_optimize()
+            queues.append(OpenOffsets(queue, line.since_ms, round(line.record_bytes), offsets))
+        return Checkpoint(self.position, self.finished_bytes(), queues)
+
+    def _last_sample(self) -> tuple[int, int]:
+        return self.position, self._scanned_bytes
+
+    def _trim_samples(self, oldest: int) -> None:
+        while len(self._samples) > 1 and self._samples[1][0] <= oldest:
+            self._samples.popleft()

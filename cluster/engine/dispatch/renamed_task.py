@@ -1,0 +1,42 @@
+"""The new record of a waiting task whose handler was renamed.
+
+The task gets the new handler's guarantee, unless an attempt may have started under the old name. Then the record asks
+for the old guarantee, as a submit can, because an effect that must happen once may already exist. If the new handler
+cannot give that guarantee, the task is dead-lettered without a run.
+
+A retry records the guarantee of its attempts (`PROMISED`). Without that, a retry counts as exactly-once, because
+at-most-once tasks have no retries, and a first attempt with an unknown outcome counts as at-most-once.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from quorate.cluster.engine.life.retry_record import MORE_BYTES_MAX, PROMISED
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.values.envelope import ASKED, GUARANTEE, Envelope, encode_envelope
+from quorate.executor import Guarantee
+
+
+def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str, *, may_have_run: bool) -> bytes:
+    """Return the envelope for the new handler, whose lane is `lane`."""
+    options, promised = dict(envelope.options), _promised(envelope, may_have_run=may_have_run)
+    if promised != Guarantee.AT_LEAST_ONCE:
+        # An operator's retry is a new task, which asks only for what the submit asked for.
+        options.setdefault(ASKED, options.get(GUARANTEE, ""))
+        options[GUARANTEE] = promised
+    submitted_ms = envelope.submitted_ms
+    if rules.is_purged(rename.new, lane, submitted_ms):  # a purge from before the rename does not apply
+        submitted_ms = max(submitted_ms, rename.at_ms)
+    record = replace(envelope, handler=rename.new, submitted_ms=submitted_ms, options=options)
+    return encode_envelope(record, more_bytes=MORE_BYTES_MAX)
+
+
+def _promised(envelope: Envelope, *, may_have_run: bool) -> str:
+    if not may_have_run:
+        return Guarantee.AT_LEAST_ONCE.value
+    recorded = envelope.options.get(PROMISED, envelope.options.get(GUARANTEE))
+    if recorded in tuple(Guarantee):
+        return str(recorded)
+    return Guarantee.EXACTLY_ONCE.value if envelope.after else Guarantee.AT_MOST_ONCE.value

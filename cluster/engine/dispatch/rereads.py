@@ -1,0 +1,76 @@
+"""Keeps track of the requests to read records from Kafka again, for the cache, the sweep and large loans."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import count
+from typing import NamedTuple
+
+from quorate.cluster.engine.dispatch.index import Index
+from quorate.cluster.engine.dispatch.line import Line
+from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.sweep import Sweep
+from quorate.cluster.values.log_events import Fetched, Reread
+from quorate.cluster.values.records import RawRecords
+
+LINES_MAX = 2  # read concurrently; requests are served in order, so more would only delay an urgent one
+LINE_BYTES = 2 << 20
+SWEEP_BYTES = 512 << 10
+LOAN_BYTES = 16 << 20
+OVERDRAFT = 1.25  # of the cache budget, while recently read bodies are protected from eviction
+AFTER_FAILURE_S = 0.2
+
+
+class BorrowedBodies(NamedTuple):
+    """A loan whose records came without their values."""
+
+    records: RawRecords
+
+
+Purpose = Line | Partition | BorrowedBodies
+
+
+class Rereads:
+    """The open requests, and what each is for. A `Partition` stands for its sweep."""
+
+    def __init__(self, index: Index, sweep: Sweep) -> None:
+        self._index, self._sweep = index, sweep
+        self._open: dict[int, Purpose] = {}
+        self._numbers = count(1)
+        self._resume_s = 0.0
+
+    def loans(self) -> list[RawRecords]:
+        return [purpose.records for purpose in self._open.values() if isinstance(purpose, BorrowedBodies)]
+
+    def plan(self, now: float, *, may_sweep: bool) -> list[Reread]:
+        """Return new requests for lines that need bodies, and for the sweep."""
+        if now < self._resume_s:
+            return []
+        index, requests = self._index, []
+        reading = Counter(map(type, self._open.values())) if self._open else Counter()
+        if index.hungry:
+            index.trim_cache(now)
+        while index.hungry and reading[Line] < LINES_MAX and index.cached_bytes <= OVERDRAFT * index.cache_bytes:
+            line = next(iter(index.hungry))
+            del index.hungry[line]
+            if line.is_hungry and line not in self._open.values():
+                reading[Line] += 1
+                requests.append(self._request(line, *line.place[1:3], *line.next_to_read(), LINE_BYTES))
+        if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:
+            partition, first, stop = found
+            requests.append(self._request(partition, *partition.id[:2], first, stop, SWEEP_BYTES))
+        return requests
+
+    def for_loan(self, records: RawRecords) -> Reread:
+        place, offsets = records.place, records.offsets
+        return self._request(BorrowedBodies(records), *place[1:3], min(offsets), max(offsets) + 1, LOAN_BYTES)
+
+    def answered(self, fetched: Fetched, now: float) -> Purpose:
+        if fetched.stop <= fetched.request.first:
+            self._resume_s = now + AFTER_FAILURE_S
+        return self._open.pop(fetched.request.number)
+
+    def _request(self, purpose: Purpose, topic: str, partition: int, first: int, stop: int, bytes_max: int) -> Reread:
+        request = Reread(next(self._numbers), topic, partition, first, stop, bytes_max)
+        self._open[request.number] = purpose
+        return request

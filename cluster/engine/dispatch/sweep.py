@@ -1,0 +1,224 @@
+"""Visits tasks that are not being dispatched, to apply what has happened to them and to let Kafka delete old segments.
+
+A sweep reads the chosen records of one partition from Kafka, a piece at a time. It finishes tasks that were cancelled,
+purged or have expired, and rewrites those of a renamed handler.
+
+When finished records outweigh the unfinished ones that keep them in the log, the sweep also *copies forward*: it writes
+the unfinished records to the end of the same partition, and completes each original once all replicas have its copy.
+An original and its copy are two records with one key, like a repeated submit, so it does not matter if the original is
+running, or if a crash leaves both.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from pyroaring import BitMap64
+
+from quorate.cluster.engine.dispatch.held import blocked_keys
+from quorate.cluster.engine.dispatch.index import Index
+from quorate.cluster.engine.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
+from quorate.cluster.engine.dispatch.line import Line, among, select
+from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.renamed_task import renamed
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.values.envelope import decode_envelope, decode_key, keys_or_zeros
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.legacy_topics import is_legacy
+from quorate.cluster.values.log_events import Fetched
+from quorate.cluster.values.log_record import RecordGroup, header_of
+from quorate.cluster.values.records import RawRecords
+from quorate.consensus import Claim, ClaimState, Outcome
+
+STALE_MS = 1000  # a queue whose head is younger is left to the dispatcher
+REST_S_PER_TASK = 0.001  # between two sweeps of a queue for cancellations and expiry
+PIECE_RECORDS_MAX = 2000
+# Pairs of the finished bytes behind the oldest task and the time for which it has been the oldest, to start copying.
+COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
+UNSETTLED_MAX = 5000  # records that are being copied
+
+
+@dataclass(slots=True)
+class _Pass:
+    """The offsets of a partition that remain to be visited. Those below `copy_below` are copied forward."""
+
+    partition: Partition
+    offsets: BitMap64
+    copy_below: int
+
+
+class Sweep:
+    """Plans and evaluates sweeps. `is_busy(key)` says whether a key is in flight on this node or lent by it.
+
+    Attributes:
+        unsettled: Records whose `Copy` is under way. The caller subtracts those that Kafka has acknowledged.
+    """
+
+    def __init__(self, index: Index, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]) -> None:
+        self._index, self._ledger, self._node, self._is_busy = index, ledger, node, is_busy
+        self._passes: dict[int, _Pass] = {}
+        self._rules, self._cancellations, self._cancelled_s = OperatorRules(), 0, float("-inf")
+        self._marks: dict[int, tuple[int, float]] = {}  # by assignment: an earlier scan position, and its time
+        self.unsettled = 0
+        self.counters: Counter[str] = Counter()
+
+    def plan(self, now: float, wall_ms: int) -> None:
+        """Start a pass over each partition that needs one."""
+        rules, before = self._node.rules, self._rules
+        if (rules.purged_handlers, rules.purged_lanes) != (before.purged_handlers, before.purged_lanes):
+            self._passes.clear()
+            for line in self._index.lines():
+                line.swept_below = 0
+        if self._cancellations != (cancellations := self._node.cancellations()):
+            self._cancellations, self._cancelled_s = cancellations, now
+        self._rules, partitions = rules, self._index.partitions
+        self._marks = {number: mark for number, mark in self._marks.items() if number in partitions}
+        for number, partition in partitions.items():
+            if partition.open and number not in self._passes and not partition.is_leaving and not self.unsettled:
+                offsets, copy_below = BitMap64(), self._copy_below(partition, now)
+                if copy_below:
+                    offsets = partition.open.copy()
+                    offsets.remove_range(copy_below, partition.position)
+                for line in partition.lines.values():
+                    if self._needs_sweep(line, now, wall_ms):
+                        unseen = line.open.copy()
+                        unseen.remove_range(0, line.swept_below)
+                        offsets |= unseen
+                        line.swept_below, line.swept_s = partition.position, now
+                if offsets:
+                    self._passes[number] = _Pass(partition, offsets, copy_below)
+                    self.counters["parked_swept"] += 1
+
+    def next_range(self) -> tuple[Partition, int, int] | None:
+        """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
+        for number, each in list(self._passes.items()):
+            del self._passes[number]
+            each.offsets &= each.partition.open
+            if each.offsets and number in self._index.partitions and not each.partition.is_leaving:
+                self._passes[number] = each
+                if self.unsettled < UNSETTLED_MAX:
+                    first = each.offsets.min()
+                    last = each.offsets[each.offsets.rank(first + PIECE_RECORDS_MAX) - 1]
+                    return each.partition, first, last + 1
+        return None
+
+    def visit(self, assignment: int, fetched: Fetched, wall_ms: int) -> list[Instruction]:
+        """Evaluate the records of a range that `next_range` asked for."""
+        each = self._passes.get(assignment)
+        if each is None or assignment not in self._index.partitions or each.partition.is_leaving:
+            return []
+        wanted, out = BitMap64(), list[Instruction]()
+        wanted.add_range(fetched.request.first, fetched.stop)
+        wanted &= each.offsets & each.partition.open
+        each.offsets -= wanted
+        for group in fetched.groups:
+            line = each.partition.lines.get(group.queue)
+            if line is not None and (chosen := among(group, wanted & line.open)).offsets:
+                wanted -= BitMap64(chosen.offsets)
+                out += self._visit(line, chosen, each.copy_below, wall_ms)
+        for line in list(each.partition.lines.values()) if wanted else ():
+            if missing := wanted & line.open:
+                self._index.remove(line.place, list(missing))
+                out.append(Vanished(line.place, len(missing)))
+        return out
+
+    def _copy_below(self, partition: Partition, now: float) -> int:
+        """Return the offset below which to copy forward, or 0. Copying all tasks keeps them in their order."""
+        number = partition.id.assignment
+        position, since_s = self._marks.get(number, (0, now))
+        if partition.oldest >= position:
+            self._marks[number] = partition.position, now
+            return 0
+        if is_legacy(partition.id.topic) or now - since_s < COPY_AFTER[0][1]:
+            return 0
+        finished = partition.finished_bytes()
+        if finished <= partition.live_bytes() or not any(
+            finished > size and now - since_s >= s for size, s in COPY_AFTER
+        ):
+            return 0
+        return partition.position
+
+    def _needs_sweep(self, line: Line, now: float, wall_ms: int) -> bool:
+        queue = line.place.queue
+        if not line.waiting:
+            return False
+        if self._node.rename(queue) is not None:
+            line.swept_below = 0
+            return now - line.swept_s >= STALE_MS / 1000
+        if wall_ms - line.since_ms < STALE_MS and not self._node.is_paused(queue):
+            return False
+        # A cancellation is marked some time after it was requested.
+        may_have_ended = queue.expires or line.suspects > 0 or line.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
+        if may_have_ended and now - line.swept_s >= STALE_MS / 1000 + REST_S_PER_TASK * line.waiting:
+            line.swept_below = 0
+            return True
+        return not self._rules.is_plain(queue.handler) and line.swept_below <= line.open.max()
+
+    def _visit(self, line: Line, group: RecordGroup, copy_below: int, wall_ms: int) -> list[Instruction]:
+        keys = keys_or_zeros(group.keys)
+        known = [key for key in keys if key]
+        claims = {claim.key: claim for claim in self._ledger.claims_among(known)}
+        executed = {key for key, is_so in zip(known, self._ledger.executed(known), strict=True) if is_so}
+        blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
+        fates: dict[str, list[int]] = {}
+        for at, key in enumerate(keys):
+            fate = "executed" if key in executed else ""
+            if key and not (fate or key in blocked or self._is_busy(key)):
+                fate = self._fate(line, group.values[at], claims.get(key), wall_ms)
+            if fate or group.offsets[at] < copy_below:
+                fates.setdefault(fate, []).append(at)
+        out: list[Instruction] = []
+        for fate, positions in fates.items():
+            chosen = select(group, positions)
+            if fate == "executed":
+                self._index.remove(line.place, chosen.offsets)
+            elif fate == "renamed":
+                out += self._rename(line, chosen, claims)
+            elif fate:
+                _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(line, chosen.offsets))
+                out += [Discard(RawRecords(line.place, raw_keys, values, offsets), fate)] if offsets else []
+                self.counters["parked_cancelled"] += len(offsets)
+            else:
+                values = [header_of(group.queue) + value for value in chosen.values]
+                out.append(Copy(line.place, chosen.offsets, chosen.keys, values, line.place.partition))
+                self.counters["copied_forward"] += len(values)
+                self.unsettled += len(values)
+        return out
+
+    def _fate(self, line: Line, value: bytes, claim: Claim | None, wall_ms: int) -> str:
+        """Return the outcome with which to discard a task, "renamed", or "" if it stays as it is."""
+        queue = line.place.queue
+        try:
+            envelope = decode_envelope(value)
+        except RecordError:
+            return ""
+        if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms):
+            return Outcome.CANCELLED
+        # After an earlier attempt, expiry is a failure, which the lifecycle core must record under a claim.
+        if 0 < envelope.expires_ms <= wall_ms and claim is None and not envelope.after:
+            return Outcome.EXPIRED
+        return "" if self._node.rename(queue) is None else "renamed"
+
+    def _rename(self, line: Line, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
+        found = self._node.rename(group.queue)
+        if found is None:
+            return []
+        rename, lane = found
+        header, values = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None)), []
+        for key, value in zip(group.keys, group.values, strict=True):
+            may_have_run = _may_have_run(claims.get(decode_key(key)))
+            values.append(
+                header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=may_have_run)
+            )
+        self.counters["parked_renamed"] += len(values)
+        self.unsettled += len(values)
+        partition = None if is_legacy(line.place.topic) else line.place.partition
+        return [Copy(line.place, group.offsets, group.keys, values, partition)]
+
+
+def _may_have_run(claim: Claim | None) -> bool:
+    if claim is None:
+        return False
+    return claim.state is not ClaimState.RELEASED or (claim.disturbed and not claim.resolved) or claim.after > 0

@@ -1,0 +1,368 @@
+"""All queues of one node: log events and peer messages go in, and tasks for the lifecycle cores come out.
+
+    Kafka -> Index -> Dispatcher -> Deliver -> (lifecycle cores) -> complete -> Progress -> Kafka
+               |          ^
+             Lender    Borrower
+
+Every record passes `_admit` before it is delivered or lent. That check against the ledger is what makes rescans,
+handovers, copies and loans safe: a finished key is completed, a busy key is held, and any other key that the ledger knows
+is claimed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import assert_never
+
+from quorate.cluster.engine.dispatch import loan_messages as loans
+from quorate.cluster.engine.dispatch.borrower import Borrower
+from quorate.cluster.engine.dispatch.dispatcher import Dispatcher
+from quorate.cluster.engine.dispatch.held import HeldRecords, blocked_keys
+from quorate.cluster.engine.dispatch.index import Index
+from quorate.cluster.engine.dispatch.instructions import (
+    Copy,
+    Deliver,
+    Discard,
+    Instruction,
+    Ledger,
+    NodeState,
+    Revoke,
+    Slots,
+    TierResult,
+)
+from quorate.cluster.engine.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, LOOK_S, Lender
+from quorate.cluster.engine.dispatch.line import Line
+from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.rereads import Rereads
+from quorate.cluster.engine.dispatch.sweep import Sweep
+from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits
+from quorate.cluster.engine.dispatch.upkeep import Upkeep
+from quorate.cluster.values.envelope import keys_or_zeros
+from quorate.cluster.values.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
+from quorate.cluster.values.queues import UNREADABLE, IndexSummary, QueueId
+from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.consensus import Claim
+
+HANDLER_IN_FLIGHT_MAX = 20_000  # tasks of one handler that wait for a claim, a check or a mark
+BATCH_BYTES = 4 << 20
+UNREADABLE_BATCH = 500
+REVIEW_S = 0.25  # between two passes over all queues
+REVIEW_S_PER_QUEUE = 0.0001
+
+
+class TaskQueues:
+    """The pure core of dispatching. The caller carries out the instructions of one call before it makes the next.
+
+    Attributes:
+        summary: The counts of the last review. Any thread may read it.
+        tenants: The per-tenant limits, whose shares the caller negotiates.
+        counters: Event counts by name.
+    """
+
+    def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
+        self._ledger, self._node = ledger, node
+        self._index, self._dispatcher, self._held = Index(cache_bytes), Dispatcher(), HeldRecords(ledger)
+        self._lender, self._borrower = Lender(self._index, ledger, node), Borrower(first_loan)
+        self._sweep = Sweep(self._index, ledger, node, self._is_busy)
+        self._rereads = Rereads(self._index, self._sweep)
+        self._upkeep = Upkeep(self._index, self._held, self._lender, ledger, node)
+        self.tenants, self.summary, self.counters = TenantLimits(), IndexSummary(), self._sweep.counters
+        self._rules, self._session, self._review_s = node.rules, ledger.session, 0.0
+        self._in_flight: Counter[str] = Counter()  # by handler
+        self._out: list[Instruction] = []
+        self._now, self._wall_ms, self._bytes_room = 0.0, 0, 0
+
+    def waiting(self) -> Counter[tuple[str, str]]:
+        """Return how many tasks wait here or are on offer, by handler and kind."""
+        return self._index.waiting + self._borrower.offered()
+
+    def has_candidates(self) -> bool:
+        """Return whether `dispatch` may find anything to do."""
+        return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)
+
+    def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
+        """Return how long the next turn can wait if nothing happens."""
+        if may_dispatch and self._bytes_room > 0 and (self._index.woken or self.tenants.woken):
+            return 0.0
+        if self._upkeep.leaving or self._lender.is_settling:
+            return LOOK_S
+        times = self._lender.next_look_s, self._held.next_poll_s
+        return min([longest_s, *(max(0.0, at - now) for at in times if at is not None)])
+
+    def hear(self, event: LogEvent, now: float, wall_ms: int) -> list[Instruction]:
+        self._now, self._wall_ms = now, wall_ms
+        match event:
+            case Scanned():
+                self._index.add(event, now)
+            case Fetched():
+                self._fetched(event)
+            case Opened():
+                self._index.open(event, now)
+            case Leaving(partition=(_, _, assignment)):
+                self._index.partitions[assignment].is_leaving = True
+                self._upkeep.leaving.add(assignment)
+                self._out.append(Revoke((Source.INDEX, assignment)))
+            case Closed(partition=(_, _, assignment)):
+                self._upkeep.leaving.discard(assignment)
+                self._index.close(assignment)
+                self._held.close(assignment)
+                self._out.append(Revoke((Source.INDEX, assignment)))
+            case _:
+                assert_never(event)
+        return self._instructions()
+
+    def receive(self, peer: str, data: bytes, now: float, wall_ms: int, *, may_lend: bool) -> list[Instruction]:
+        """Handle a message from another node."""
+        self._now, self._wall_ms = now, wall_ms
+        match message := loans.decode_message(data):
+            case loans.Offers():
+                self._borrower.hear_offers(peer, message, now)
+            case loans.Ask():
+                self._lend(peer, message, may_lend=may_lend and not self._node.is_paused(message.queue))
+            case loans.Loan():
+                self._borrow(peer, message)
+            case loans.Settle() | loans.Holding():
+                self._lender.hear(peer, message, now)
+        return self._instructions()
+
+    def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
+        """Start as many due tasks from a delay tier as there is room for. The others go to the task topic."""
+        queue, count = records.place.queue, 0
+        if slots is not None and self._may_run(queue) and not (queue.tenant and queue.handler in self._rules.tenants):
+            count = slots.room(queue.handler, queue.kind)
+        if records.offsets[count:]:
+            self._out.append(TierResult(records.place, records.offsets[count:], is_finished=False))
+        if count:
+            self._start(_only(records, range(min(count, len(records.offsets)))))
+        return self._instructions()
+
+    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> list[Instruction]:
+        """Record that delivered tasks are finished."""
+        self._count(place.queue, -len(offsets))
+        self._settle(place, offsets, is_finished=True)
+        return self._instructions()
+
+    def give_back(self, place: RecordPlace, offsets: Sequence[int]) -> list[Instruction]:
+        """Record that delivered tasks are to be dispatched again."""
+        self._count(place.queue, -len(offsets))
+        self.counters["parked_again"] += len(offsets)
+        self._settle(place, offsets, is_finished=False)
+        return self._instructions()
+
+    def copied(self, copy: Copy, positions: Sequence[int]) -> None:
+        """Record that all replicas have the copies at these positions."""
+        offsets = {copy.offsets[at] for at in positions}
+        self._sweep.unsettled -= len(positions)
+        self._index.remove(copy.place, list(offsets))
+        keys = keys_or_zeros([copy.keys[at] for at in positions])
+        self._held.discard(keys, lambda entry: entry[0] == copy.place and entry[1] in offsets)
+
+    def ran(self, queue: QueueId, extra_s: float) -> None:
+        """Record by how much a tenant's task ran longer than its handler's mean."""
+        self._dispatcher.correct(queue, extra_s)
+
+    def dispatch(self, slots: Slots, bytes_room: int, now: float, wall_ms: int) -> list[Instruction]:
+        """Deliver or ask for as many tasks as there is room for, with bodies of about `bytes_room` bytes at most."""
+        self._now, self._wall_ms, self._bytes_room = now, wall_ms, bytes_room
+        self._follow_rules()
+        self._wake()
+        for _, ask, _ in self._borrower.asks.values():
+            slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
+        for records in self._rereads.loans():
+            slots.reserve(*records.place.queue[:2], len(records.offsets))
+        self._dispatcher.run(slots, self._may_run, self._take)
+        if UNREADABLE[:2] in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
+            self._take_local(UNREADABLE, UNREADABLE_BATCH)
+        return self._instructions()
+
+    def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
+        """Do what is due. `is_connected` says whether the local replica of the ledger is current."""
+        self._now, self._wall_ms, out = now, wall_ms, self._out
+        if self._session != (session := self._ledger.session):
+            self._session = session
+            out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
+        self._follow_rules()
+        finished, free = self._held.poll(self._is_busy, now)
+        for place, offset in finished:
+            self._index.complete(place, [offset])
+        for place, offset in free:
+            self._index.give_back(place, [offset])
+            self.counters["parked_freed"] += 1
+        for ask in self._borrower.expire(now):
+            self._count(ask.queue, -ask.tasks)
+        self._lender.settle(now)
+        if now >= self._review_s:
+            self._review(is_connected=is_connected)
+        out += self._upkeep.progress(now)
+        out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
+        out += self._borrower.report(now)
+        out += self._lender.offer(now) if is_connected else ()
+        return self._instructions()
+
+    def _follow_rules(self) -> None:
+        if self._node.rules is not self._rules:
+            self._rules, self._review_s = self._node.rules, self._now
+            self.tenants.reconsider()
+
+    def _review(self, *, is_connected: bool) -> None:
+        self._wake()
+        self._dispatcher.prune(lambda queue: self._index.waiting_in(queue) > 0 or self._borrower.is_offered(queue))
+        if is_connected:
+            self._sweep.plan(self._now, self._wall_ms)
+        self.summary = self._upkeep.summary()
+        self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
+        self._review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * sum(one.queues for one in self.summary.counts)
+
+    def _wake(self) -> None:
+        for woken in (self._index.woken, self._borrower.woken, self.tenants.woken):
+            for queue in woken:
+                self._dispatcher.wake(queue)
+            woken.clear()
+
+    def _may_run(self, queue: QueueId) -> bool:
+        has_room = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
+        return has_room and self._node.can_run(queue) and not self._node.is_paused(queue)
+
+    def _take(self, queue: QueueId, count: int) -> int:
+        """Start or ask for up to `count` tasks of a queue. Return how many, or 0 if the queue has none for now."""
+        total = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
+        if total and not (count := min(count, self.tenants.room(queue, total, self._now))):
+            return 0
+        if self._bytes_room <= 0:
+            self._index.woken[queue] = None
+            return 0
+        taken = self._take_local(queue, count)
+        if taken or self._index.waiting_in(queue):  # local tasks go first, even if their bodies are still being read
+            return taken
+        if (asked := self._borrower.ask(queue, count, self._now)) is not None:
+            taken, message = asked
+            self._count(queue, taken)
+            self._out.append(message)
+        elif total:
+            self.tenants.exhausted(queue)
+        return taken
+
+    def _take_local(self, queue: QueueId, count: int) -> int:
+        records = self._index.take(queue, count, min(BATCH_BYTES, self._bytes_room), self._now, self._wall_ms)
+        if records is None:
+            return 0
+        self._bytes_room -= sum(map(len, records.values))
+        started = self._start(records)
+        if not started and self._index.waiting_in(queue):
+            self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
+        return started
+
+    def _start(self, records: RawRecords) -> int:
+        records, _, claims = self._admit(records, is_lending=False)
+        queue = records.place.queue
+        if records.offsets:
+            if queue.tenant and queue.handler in self._rules.tenants:
+                records = records._replace(must_claim=True)  # so that the run ends with the node's share of the limit
+            self._count(queue, len(records.offsets))
+            self._out.append(Deliver(records, claims))
+        return len(records.offsets)
+
+    def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
+        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims."""
+        place, keys = records.place, keys_or_zeros(records.keys)
+        claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
+        executed = self._ledger.executed(keys)  # second, because a claim disappears when its key is executed
+        busy = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        if is_lending or self._lender.keys:
+            busy |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
+        if busy or any(executed):
+            rows = list(zip(keys, records.offsets, executed, strict=True))
+            self._settle(place, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
+            self._hold(place, [(key, offset) for key, offset, is_executed in rows if key in busy and not is_executed])
+            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in busy]
+            records, keys = _only(records, positions), [keys[at] for at in positions]
+        if records.suspect_below and place.source is Source.INDEX and (line := self._index.line(place)) is not None:
+            line.suspects -= len(keys)
+        return records, keys, claims
+
+    def _hold(self, place: RecordPlace, rows: Sequence[tuple[int, int]]) -> None:
+        if place.source is not Source.INDEX:
+            self._settle(place, [offset for _, offset in rows], is_finished=False)
+            return
+        self.counters["parked"] += len(rows)
+        for key, offset in rows:
+            self._held.add(place, key, offset)
+
+    def _settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
+        if not offsets:
+            return
+        match place.source:
+            case Source.INDEX:
+                (self._index.complete if is_finished else self._index.give_back)(place, offsets)
+            case Source.LOAN:
+                self._borrower.settle(place, offsets, is_finished=is_finished)
+            case Source.TIER:
+                self._out.append(TierResult(place, offsets, is_finished, was_dispatched=True))
+
+    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
+        count = min(ask.tasks, LOAN_TASKS_MAX)
+        keys: Sequence[int] = ()
+        records = self._index.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
+        if records is not None:
+            records, keys, _ = self._admit(records, is_lending=True)
+            self.counters["passed_on"] += len(keys)
+        self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
+
+    def _borrow(self, peer: str, loan: loans.Loan) -> None:
+        ask, place = self._borrower.accept(peer, loan)
+        stored_s = self._now - loan.waited_ms / 1000
+        records = RawRecords(place, loan.keys, loan.values, loan.offsets, True, loan.suspect_below, stored_s)
+        if ask is not None:
+            self._count(ask.queue, -ask.tasks)
+        if ask is None or not self._may_run(ask.queue):
+            self._settle(place, loan.offsets, is_finished=False)
+        elif loan.values:
+            self.counters["borrowed"] += self._start(records)
+        elif loan.offsets:
+            self._count(ask.queue, len(loan.offsets))
+            self._out.append(self._rereads.for_loan(records))
+
+    def _fetched(self, fetched: Fetched) -> None:
+        match purpose := self._rereads.answered(fetched, self._now):
+            case Line():
+                self._out += filter(None, [self._index.fill(purpose, fetched, self._now)])
+            case Partition():
+                for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
+                    if isinstance(instruction, Discard):
+                        self._count(instruction.records.place.queue, len(instruction.records.offsets))
+                    self._out.append(instruction)
+            case _:
+                self._start_borrowed(purpose.records, fetched)
+
+    def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
+        """Start the tasks of a loan whose bodies were read. An offset may hold another record after a broker failover."""
+        groups = (group for group in fetched.groups if group.queue == records.place.queue)
+        found = {row[:2]: row[2] for group in groups for row in zip(*group[1:], strict=True)}
+        values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
+        missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
+        self._count(records.place.queue, -len(values))
+        self._settle(records.place, missing, is_finished=False)
+        if positions := [at for at, value in enumerate(values) if value]:
+            self.counters["borrowed"] += self._start(_only(records._replace(values=values), positions))
+
+    def _count(self, queue: QueueId, change: int) -> None:
+        self._in_flight[queue.handler] += change
+        if queue.tenant:
+            self.tenants.count(queue, change)
+
+    def _is_busy(self, key: int) -> bool:
+        return key in self._node.in_flight or key in self._lender.keys
+
+    def _instructions(self) -> list[Instruction]:
+        out, self._out = self._out, []
+        return out
+
+
+def _only(records: RawRecords, positions: Sequence[int]) -> RawRecords:
+    keys, values, offsets = records.keys, records.values, records.offsets
+    return records._replace(
+        keys=[keys[at] for at in positions],
+        values=[values[at] for at in positions],
+        offsets=[offsets[at] for at in positions],
+    )

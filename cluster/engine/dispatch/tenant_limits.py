@@ -1,0 +1,137 @@
+"""Per-tenant concurrency limits, as the dispatcher of one node applies them.
+
+A *subject* is a handler and one of its tenants. Its limit is a total that all nodes share through the ledger
+(`fair_shares.py`), and a node holds a part only while it has tasks of that subject. The ledger takes a bounded number of
+such totals, so a node works on `SUBJECTS_MAX` subjects at a time. If there are more, they take turns.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
+from quorate.cluster.values.queues import QueueId
+from quorate.consensus import Share
+
+SUBJECTS_MAX = 300
+TURN_S = 2.0  # a subject gives way after this long if others are waiting, or if the dispatcher has not asked for it
+
+
+def subject_of(queue: QueueId) -> str:
+    """Return the name under which the ledger shares out the limit of a queue's tenant."""
+    return f"tenant:{queue.handler}/{queue.tenant}"
+
+
+class Allotted(NamedTuple):
+    """What to ask the ledger for, and the total, by subject."""
+
+    totals: Mapping[str, int]
+    asked: Mapping[str, Asked]
+
+
+@dataclass(slots=True)
+class _Subject:
+    """`limit` is this node's part of `total`. `queues` have tasks, and `is_blocked` if the limit has held one back."""
+
+    total: int
+    since_s: float
+    asked_s: float
+    limit: int = 0
+    is_blocked: bool = False
+    queues: dict[QueueId, None] = field(default_factory=dict)
+
+
+class TenantLimits:
+    """Counts the dispatched tasks of each tenant. The caller serializes access.
+
+    Attributes:
+        woken: Queues that were held back and may be dispatched again. The caller takes them out.
+        has_news: Whether `allot` should be called soon. The caller resets it.
+    """
+
+    def __init__(self) -> None:
+        self.woken: dict[QueueId, None] = {}
+        self.has_news = False
+        self._running: Counter[str] = Counter()
+        self._subjects: dict[str, _Subject] = {}
+        self._overflow: dict[QueueId, None] = {}
+
+    def room(self, queue: QueueId, total: int, now: float) -> int:
+        """Return how many tasks of a queue may start. If none may, the queue appears in `woken` when that changes."""
+        name = subject_of(queue)
+        subject = self._subjects.get(name)
+        if subject is None and len(self._subjects) < SUBJECTS_MAX:
+            subject = self._subjects[name] = _Subject(total, now, now)
+        if subject is None or (self._overflow and now - subject.since_s > TURN_S):
+            self.exhausted(queue)
+            self._overflow[queue] = None
+            return 0
+        self.has_news |= queue not in subject.queues
+        subject.total, subject.asked_s, subject.queues[queue] = total, now, None
+        room = min(subject.limit, total) - self._running[name]
+        subject.is_blocked = room <= 0
+        return max(0, room)
+
+    def exhausted(self, queue: QueueId) -> None:
+        """Record that a queue has no more tasks."""
+        subject = self._subjects.get(subject_of(queue))
+        if subject is not None:
+            subject.queues.pop(queue, None)
+            self.has_news = True
+
+    def count(self, queue: QueueId, change: int) -> None:
+        """Record that tasks of a queue were dispatched, or (if negative) have ended."""
+        name = subject_of(queue)
+        self._running[name] += change
+        if not self._running[name]:
+            del self._running[name]
+        if change < 0 and (subject := self._subjects.get(name)) is not None:
+            self._wake(subject)
+            self.has_news = True
+
+    def reconsider(self) -> None:
+        """Wake every queue that was held back, because the limits have changed."""
+        for subject in self._subjects.values():
+            self._wake(subject)
+        self.woken |= self._overflow
+        self._overflow = {}
+
+    def allot(
+        self,
+        session: int,
+        mine: Callable[[str], Share],
+        held: Collection[str],
+        others: Callable[[str], Mapping[int, Share]],
+        turn: int,
+        now: float,
+    ) -> Allotted:
+        """Set this node's part of each limit, and return what to ask the ledger for. `held` lists the present parts."""
+        for name, subject in list(self._subjects.items()):
+            if not subject.is_blocked and now - subject.asked_s > TURN_S:
+                subject.queues.clear()  # they are with the dispatcher, which has no room for them
+            if not subject.queues and name not in self._running:
+                del self._subjects[name]
+        for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
+            self.woken[queue] = self._overflow.pop(queue)
+        totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, Asked(0, 0, 0))
+        for name, subject in self._subjects.items():
+            used = Used(subject.total if subject.queues else 0, self._running[name], subject.limit)
+            totals[name], asked[name] = subject.total, ask(subject.total, session, mine(name), others(name), used, turn)
+            if asked[name].limit > subject.limit:
+                subject.asked_s = now
+                self._wake(subject)
+            subject.limit = asked[name].limit
+        return Allotted(totals, asked)
+
+    def stop(self) -> Allotted:
+        """Start nothing more until the next `allot`, because the node's lease is about to end."""
+        for subject in self._subjects.values():
+            subject.limit = 0
+        return Allotted({}, {})
+
+    def _wake(self, subject: _Subject) -> None:
+        subject.is_blocked = False
+        self.woken |= subject.queues

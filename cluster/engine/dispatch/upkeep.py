@@ -1,0 +1,65 @@
+"""The periodic work on the index: commits, handovers, and the summary that other threads and nodes read."""
+
+from __future__ import annotations
+
+from quorate.cluster.engine.dispatch.held import HELD_RECORD_BYTES, HeldRecords
+from quorate.cluster.engine.dispatch.index import Index
+from quorate.cluster.engine.dispatch.instructions import Ledger, NodeState
+from quorate.cluster.engine.dispatch.lender import Lender, unrecorded
+from quorate.cluster.values.legacy_topics import is_legacy
+from quorate.cluster.values.log_events import Progress
+from quorate.cluster.values.queues import UNREADABLE, IndexSummary, QueueCount
+from quorate.cluster.values.records import Source
+
+COMMIT_EVERY_S = 0.2
+
+
+class Upkeep:
+    """Reports the progress of the owned partitions. `leaving` has the assignments that are being handed over."""
+
+    def __init__(self, index: Index, held: HeldRecords, lender: Lender, ledger: Ledger, node: NodeState) -> None:
+        self._index, self._held, self._lender, self._ledger, self._node = index, held, lender, ledger, node
+        self.leaving: set[int] = set()
+        self._commit_s = 0.0
+
+    def progress(self, now: float) -> list[Progress]:
+        """Return what to commit now, including the last commit of each partition that is ready to be handed over."""
+        partitions, found = self._index.partitions, []
+        for assignment in list(filter(self._may_hand_over, self.leaving)):
+            self.leaving.remove(assignment)
+            found.append(partitions[assignment].progress(now, is_last=True))
+        if now >= self._commit_s:
+            self._commit_s = now + COMMIT_EVERY_S
+            found += (each.progress(now) for each in partitions.values() if not each.is_leaving)
+        return [progress for progress in found if progress is not None]
+
+    def summary(self) -> IndexSummary:
+        counts: dict[tuple[str, str], QueueCount] = {}
+        for line in self._index.lines():
+            queue, waiting, held = line.place.queue, line.waiting, self._held.counts.get(line.place, 0)
+            if queue != UNREADABLE:
+                dispatched, since_ms = max(0, len(line.open) - waiting - held), line.since_ms if waiting else 0
+                one = QueueCount(queue.handler, queue.kind, queue.lane, waiting, dispatched, held, 1, since_ms)
+                counts[queue[:2]] = _sum(counts[queue[:2]], one) if queue[:2] in counts else one
+        partitions = self._index.partitions.values()
+        return IndexSummary(
+            counts=list(counts.values()),
+            partitions=[one.id.number for one in partitions if not is_legacy(one.id.topic) and one.position >= one.end],
+            index_bytes=self._index.size_bytes() + HELD_RECORD_BYTES * len(self._held),
+            cached_bytes=self._index.cached_bytes,
+        )
+
+    def _may_hand_over(self, assignment: int) -> bool:
+        """Return whether the next owner can tell from the ledger about every task that may be running."""
+        keys = [*self._node.keys_from((Source.INDEX, assignment)), *self._lender.keys_from(assignment)]
+        return not (keys and unrecorded(self._ledger, keys))
+
+
+def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
+    oldest = min(first, second, key=lambda count: count.since_ms or float("inf"))
+    return oldest._replace(
+        waiting=first.waiting + second.waiting,
+        dispatched=first.dispatched + second.dispatched,
+        held=first.held + second.held,
+        queues=first.queues + second.queues,
+    )

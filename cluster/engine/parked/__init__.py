@@ -1,1 +1,0 @@
-"""Tasks that wait for an operator, or for another node: when they are looked at again."""

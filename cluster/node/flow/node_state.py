@@ -1,0 +1,85 @@
+"""Answers the dispatcher's questions about this node, from the parts that know (the `NodeState` protocol)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Container
+from dataclasses import dataclass
+
+from quorate.cluster.engine.dispatch.instructions import Origin
+from quorate.cluster.engine.life.fast_path import FastPath
+from quorate.cluster.engine.life.task_life import TaskLife
+from quorate.cluster.engine.tables.cancels import CancelsTable
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.node.code.labels import ClusterLabels
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.settings import NodeSettings
+from quorate.consensus import KeyService
+from quorate.executor import Executor
+from quorate.executor.handlers.parameters import misfit
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FlowContext:
+    """The parts of a node that the flow thread works with."""
+
+    settings: NodeSettings
+    keys: KeyService
+    executor: Executor
+    limits: LimitsInForce
+    labels: ClusterLabels
+    others: OtherNodes
+    cancels: CancelsTable
+
+
+class LiveNodeState:
+    """For the flow thread. As a container, it has the keys that are in flight in either lifecycle core."""
+
+    def __init__(self, context: FlowContext, fast_path: FastPath, life: TaskLife) -> None:
+        self._context, self._handlers = context, context.executor.handlers
+        self._fast_path, self._life = fast_path, life
+
+    def __contains__(self, key: object) -> bool:
+        return isinstance(key, int) and (key in self._fast_path or key in self._life)
+
+    @property
+    def in_flight(self) -> Container[int]:
+        return self
+
+    @property
+    def rules(self) -> OperatorRules:
+        return self._context.limits.rules()
+
+    def keys_from(self, origin: Origin) -> list[int]:
+        claimed = self._life.records(self._life.keys())
+        return [*self._fast_path.keys_from(origin), *(one.task.key for one in claimed if one.place.origin == origin)]
+
+    def peers(self) -> Collection[str]:
+        return self._context.keys.linked()
+
+    def is_paused(self, queue: QueueId) -> bool:
+        rules = self.rules
+        if queue.handler in rules.paused:
+            return True
+        return bool(rules.paused_lanes) and self._context.labels.lane_for(*queue[:2]).value in rules.paused_lanes
+
+    def can_run(self, queue: QueueId) -> bool:
+        """A call that does not fit this node's version of the handler is left to a node whose version it fits."""
+        declared = self._handlers.get(queue.handler)
+        if declared is None or queue.call is None or misfit(declared.parameters, *queue.call) is None:
+            return declared is not None
+        versions = self._context.others.directory().parameters(queue.handler)
+        return all(misfit(parameters, *queue.call) is not None for parameters in versions)
+
+    def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
+        rules = self.rules
+        if queue.handler not in rules.renames or queue.handler in rules.paused:
+            return None
+        directory = self._context.others.directory()
+        rename = rules.new_name(queue.handler, lambda name: name in self._handlers or directory.has(name))
+        return None if rename is None else (rename, self._context.labels.lane_for(rename.new, queue.kind).value)
+
+    def cancellations(self) -> int:
+        return self._context.cancels.state.number

@@ -1,0 +1,200 @@
+"""The tasks that were dispatched to this node, from their delivery until they are completed or given back (shell).
+
+Two cores share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all others in
+`TaskLife`. The flow thread owns this object.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from quorate.cluster.engine.dispatch.instructions import Origin
+from quorate.cluster.engine.life import events as claims
+from quorate.cluster.engine.life.claimed_task import State
+from quorate.cluster.engine.life.fast_path import FastPath
+from quorate.cluster.engine.life.fast_path_events import Complete, Event, GiveBack
+from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.retry_record import Retrying
+from quorate.cluster.engine.life.task_life import TaskLife
+from quorate.cluster.engine.life.terms import HandlerTerms
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.flow.cancel_reporter import CancelReporter
+from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
+from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
+from quorate.cluster.node.flow.hand_over import HandOver
+from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
+from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.values.envelope import Envelope, decode_envelope
+from quorate.cluster.values.records import RecordPlace
+from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
+
+OFFER_TASKS_MAX = 1000
+
+_log = logging.getLogger(__name__)
+
+
+class TasksInFlight:
+    """Connects the lifecycle cores to the executor, the ledger and Kafka.
+
+    Attributes:
+        settled: Records that were completed or given back. The caller takes them out.
+        is_running: False once the node is stopping, after which nothing is offered to the executor.
+    """
+
+    def __init__(self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, notes: RunNotes) -> None:
+        settings, keys, executor, wake = context.settings, context.keys, context.executor, inbox.wake
+        self._executor, self._fast_path, self.life = executor, FastPath(), TaskLife()
+        self.state = LiveNodeState(context, self._fast_path, self.life)
+        self.settled: list[Complete | GiveBack] = []
+        self.is_running = True
+        terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
+        retrying = Retrying(
+            settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
+        )
+        self._cancels = CancelReporter(context.cancels, keys, executor, self._fast_path, self.life, wake=wake)
+        self.sorter = RecordSorter(terms, self.life.keys(), self._cancels.unwanted, context.limits.rules)
+        self._unclaimed = FastPathTasks(
+            settings.prefix, keys, self._fast_path, ReliableStore(producer, wake), notes, self.settled, heard=wake
+        )
+        self._claimed = ClaimedTasks(
+            keys, executor, self.life, retrying, ReliableStore(producer, wake), notes, self.settled, heard=wake
+        )
+        self.hand_over = HandOver(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
+        self._pending: list[Task] = []  # that the executor has no room for yet
+        self._is_full = self._is_fast_path_busy = False
+
+    def __len__(self) -> int:
+        return len(self._fast_path) + len(self.life)
+
+    @property
+    def held_bytes(self) -> int:
+        return self._fast_path.held_bytes + self.life.held_bytes
+
+    @property
+    def counters(self) -> dict[str, int]:
+        counters = Counter(self.hand_over.counters)
+        counters.update(self._unclaimed.counters)
+        counters.update(self._claimed.counters)
+        counters["overtaken"] += self._unclaimed.overtaken
+        return {
+            **counters,
+            "stray_words": self.life.stray_count,
+            "mark_retries": self._unclaimed.repeats + self._claimed.repeats,
+            "store_retries": self._unclaimed.store.retries + self._claimed.store.retries,
+        }
+
+    def retried(self) -> dict[str, int]:
+        """Return the number of retries by handler. Any thread may call this and the next five methods."""
+        return dict(self._claimed.failures.retried)
+
+    def died(self) -> Counter[str]:
+        return Counter(dict(self._claimed.failures.dead)) + Counter(dict(self._unclaimed.buried))
+
+    def runs(self, key: int) -> bool:
+        return self._fast_path.is_running(key) or self.life.state(key) is State.RUNNING
+
+    def envelope(self, key: int) -> Envelope | None:
+        plain, claimed = self._fast_path.record(key), self.life.record(key)
+        if plain is not None:
+            return plain[2]
+        return None if claimed is None else decode_envelope(claimed.value)
+
+    def place(self, key: int) -> RecordPlace | None:
+        claimed = self.life.record(key)
+        return self._fast_path.place(key) if claimed is None else claimed.place
+
+    def keys(self, count: int) -> list[int]:
+        """Return up to `count` keys that run here or are about to, the oldest first."""
+        return [*self._fast_path.running(), *self.life.keys()][:count]
+
+    def wait_s(self, now: float, longest_s: float) -> float:
+        return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
+
+    def follow_cancellations(self, now: float) -> None:
+        """Call this first in each turn, so that no task starts after the node has reported that it knows of its cancellation."""
+        if self._cancels.has_news():
+            self._claimed.hear(claims.Unwanted(keys=self._cancels.unwanted()), now)
+
+    def deliver(self, events: Iterable[Event | claims.Arrived], now: float) -> None:
+        for event in events:
+            if isinstance(event, claims.Arrived):
+                self._report_fast_path(now)
+                self.hand_over.arrived(event, now)
+            else:
+                self._unclaimed.hear(event)
+
+    def revoke(self, origin: Origin, now: float) -> None:
+        running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(origin)))
+        self.hand_over.adopt(running, now, is_revoked=True)
+        self._claimed.hear(claims.Revoked(origin=origin), now)
+
+    def stopping(self, now: float) -> None:
+        self._claimed.hear(claims.Stopping(), now)
+
+    def turn(self, now: float) -> None:
+        """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start."""
+        self._unclaimed.turn(now)
+        self._report_fast_path(now)
+        self._claimed.turn(now)
+        self._offer(now)
+        self._cancels.turn(now)
+
+    def capacity(self) -> Capacity:
+        """Return the executor's capacity, less the tasks that were delivered and have not been offered yet."""
+        capacity = self._executor.capacity()
+        for (handler, kind), count in self._claimed.starting.items():
+            capacity.reserve(handler, kind, count)
+        for task in (*self._pending, *self._unclaimed.runs, *self._claimed.runs):
+            capacity.reserve(task.handler, task.kind, 1)
+        return capacity
+
+    def _report_fast_path(self, now: float) -> None:
+        if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
+            self._is_fast_path_busy = is_busy
+            self._claimed.hear(claims.FastPathBusy(is_busy=is_busy), now)
+
+    def _offer(self, now: float) -> None:
+        runs, unwanted = self._cancels.sort(self._pending + self._unclaimed.runs + self._claimed.runs)
+        has_claimed = bool(self._pending or self._claimed.runs)
+        self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
+        if has_claimed and self.is_running:
+            runs = self._with_room(runs, unwanted)
+        while runs and self.is_running:
+            try:
+                self._executor.offer(runs[:OFFER_TASKS_MAX])
+                del runs[:OFFER_TASKS_MAX]
+                self._is_full = False
+            except ExecutorFull as error:
+                if not self._is_full:
+                    _log.warning("executor_full", extra={"tasks": len(runs), "error": str(error)})
+                self._pending, self._is_full, runs = self._pending + runs, True, []
+            except ExecutorStopped:
+                if self.is_running:
+                    raise
+        if runs or unwanted:
+            self.hand_over.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + unwanted], now)
+
+    def _with_room(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+        """Return the tasks to offer now, and keep back later attempts that have no room.
+
+        Their slots may have been given away while they waited to be checked. In the executor's queue they would be
+        returned, and then checked again and again. Here they get the next free slot.
+        """
+        capacity, ready = self._executor.capacity(), []
+        for task in runs:
+            record = self.life.record(task.key)
+            if record is None or (task.attempt == 1 and not record.terms.is_always_checked):
+                ready.append(task)
+            elif self.state.is_paused(record.place.queue) or not self.state.can_run(record.place.queue):
+                returned.append(task)
+            elif capacity.room(task.handler, task.kind) > 0:
+                capacity.reserve(task.handler, task.kind, 1)
+                ready.append(task)
+            else:
+                self._pending.append(task)
+        return ready
