@@ -35,10 +35,5 @@ def hold(until: str) -> None:
 
 
 @handler(lane="io-short")
-def hold_io(until: str) -> None:
-    hold(until)
-
-
-@handler(lane="io-short")
 def note_io(file: str, word: str) -> None:
     _note(file, word)

@@ -20,16 +20,16 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.api_roles import read_callers
-from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.parked_record import encode_parked
+from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_key
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import parked_topic, task_topic
+from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.values.views import NodeView
 from quorate.cluster.web.app import WebApp
 from quorate.cluster.web.page_access import PageAccess
 from quorate.cluster.web.web_server import WebServer
 from quorate.executor import encode_arguments
 from tests.integration.ledger_member import ledger_member
+from tests.integration.logged_tasks import task_record
 
 HANDLERS = ("tests.integration.page_handlers",)
 QUIET = ("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run")
@@ -109,8 +109,8 @@ class Shop:
                     submitted_ms=int(time.time() * 1000),
                     options={CLAIMED: True},
                 )
-                copy = encode_parked(task_topic(self.prefix, "cpu-short", "normal"), encode_envelope(task))
-                stored = producer.produce_many([(parked_topic(self.prefix), encode_key(key), copy)], timeout_s=20)
+                record = (tasks_topic(self.prefix), encode_key(key), task_record(task))
+                stored = producer.produce_many([record], timeout_s=20)
                 assert stored == [None]
             return keys
         finally:

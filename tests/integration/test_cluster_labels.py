@@ -7,12 +7,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.access.kafka_retry import stands_between
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import LabelView
+from tests.integration.logged_tasks import logged_tasks
 from tests.integration.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -28,7 +27,7 @@ class Learning:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
         handlers = ("tests.integration.learnt_handlers",)
         self.cluster = LocalCluster(folder / "cluster", 3, handlers, kafka=kafka, prefix=self.prefix)
-        self._offsets = Consumer({"bootstrap.servers": kafka, "group.id": self.prefix, "log_level": 0})
+        self._kafka = kafka
         self.clients: dict[str, Client] = {}
 
     def start(self) -> None:
@@ -40,20 +39,14 @@ class Learning:
             client.close()
         self.cluster.down()
 
-    def close(self) -> None:
-        self._offsets.close()
-        self.stop()
-
     def run(self, through: str, seconds: float, kind: str = "") -> None:
         """Submits one task and waits for its end."""
         client = self.clients[through]
         client.wait([client.submit("naps", seconds, kind=kind).key], WITHIN_S)
 
     def stored(self, lane: str) -> int:
-        """How many tasks were ever written to this lane."""
-        topic = f"{self.prefix}.{lane}.normal"
-        parts = self._offsets.list_topics(topic, timeout=WITHIN_S).topics[topic].partitions
-        return sum(stands_between(self._offsets, TopicPartition(topic, part), WITHIN_S)[1] for part in parts)
+        """Return how many records in the task topic name this lane."""
+        return sum(queue.lane == lane for _, queue, _ in logged_tasks(self._kafka, self.prefix))
 
     def labels(self, through: str, kind: str = "") -> list[LabelView]:
         return [label for label in self.clients[through].labels() if (label.handler, label.kind) == ("naps", kind)]
@@ -84,7 +77,7 @@ def learning(tmp_path: Path, kafka: str) -> Iterator[Learning]:
         made.start()
         yield made
     finally:
-        made.close()
+        made.stop()
 
 
 def test_a_label_learnt_on_one_node_routes_on_all_and_survives_a_restart_of_all(learning: Learning) -> None:

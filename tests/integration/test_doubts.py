@@ -12,13 +12,13 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.parked_record import encode_parked
+from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_key
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import parked_topic, task_topic
+from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import encode_arguments
 from tests.integration.ledger_member import ledger_member, reborn
+from tests.integration.logged_tasks import task_record
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -44,16 +44,10 @@ class Ground:
         self.folder.mkdir()
         self.producer = TaskProducer(kafka, acks="all", name="test")
 
-    @property
-    def lane(self) -> str:
-        return task_topic(self.prefix, "cpu-short", "normal")
-
-    def record(self, handler: str, *, after: int = 0, **options: object) -> bytes:
+    def store(self, key: int, handler: str, *, after: int = 0, **options: object) -> None:
         arguments = encode_arguments((str(self.folder),), {})
-        return encode_envelope(Envelope(handler=handler, arguments=arguments, after=after, options=options))
-
-    def store(self, topic: str, key: int, value: bytes) -> None:
-        assert self.producer.produce_many([(topic, encode_key(key), value)], timeout_s=20) == [None]
+        value = task_record(Envelope(handler=handler, arguments=arguments, after=after, options=options))
+        assert self.producer.produce_many([(tasks_topic(self.prefix), encode_key(key), value)], timeout_s=20) == [None]
 
     def lines(self, key: int) -> list[str]:
         path = self.folder / str(key)
@@ -80,17 +74,16 @@ def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Gro
 
 
 @pytest.mark.parametrize("after", [0, 2])
-def test_a_key_in_doubt_stays_parked_and_runs_without_a_check_when_the_operator_says_so(
+def test_a_key_in_doubt_is_held_and_runs_without_a_check_when_the_operator_says_so(
     ground: Ground, tmp_path: Path, after: int
 ) -> None:
     with ledger_member(ground.client, tmp_path) as member:
-        # Given: two keys that became doubted as any, with their copies
+        # Given: two tasks in doubt
         keys = list(member.reserve(2))
         member.claim([(key, after) for key in keys])
         member.doubt(keys, "the bank does not answer")
         for key in keys:
-            copy = encode_parked(ground.lane, ground.record("once", after=after, **{CLAIMED: True}))
-            ground.store(parked_topic(ground.prefix), key, copy)
+            ground.store(key, "once", after=after, **{CLAIMED: True})
         until(lambda: ground.counted("parked_waiting") == 2, "both wait")
         assert ground.client.status(keys[0]).state is TaskState.IN_DOUBT
         [page] = ground.client.doubts(keys)
@@ -113,7 +106,7 @@ def test_an_abandoned_task_stands_among_the_dead_and_is_retried_as_a_new_one(gro
         [key] = member.reserve(1)
         member.claim([(key, 0)])
         with reborn(member, ground.client, tmp_path):
-            ground.store(ground.lane, key, ground.record("at_most_once"))
+            ground.store(key, "at_most_once")
             # Then
             assert ground.ended(key) is TaskState.DEAD
             until(lambda: ground.counted("dead_open") == 1, "it is counted among the dead")
@@ -138,7 +131,7 @@ def test_a_late_mark_of_a_key_that_was_taken_over_is_a_possible_double_effect(gr
         member.claim([(key, 0)])
         late = member.session
         with reborn(member, ground.client, tmp_path) as again:
-            ground.store(ground.lane, key, ground.record("at_least_once", **{CLAIMED: True}))
+            ground.store(key, "at_least_once", **{CLAIMED: True})
             assert ground.ended(key) is TaskState.DONE
             # When: what ran before the end of the session is marked only now
             again.execute([(key, 1)])

@@ -1,4 +1,4 @@
-"""What is fetched follows what the executor can take, lane by lane and the more important first; with a real broker and real workers."""
+"""A node dispatches what its executor has room for, by priority. The broker and the workers are real."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ import pytest
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.node import Node
-from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.envelope import Envelope, encode_key
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask, TaskState
-from quorate.cluster.values.topics import task_topic
-from quorate.executor import Lane, encode_arguments
+from quorate.cluster.values.topics import tasks_topic
+from quorate.executor import encode_arguments
+from tests.integration.logged_tasks import task_record
 
 pytestmark = pytest.mark.integration
 
@@ -102,49 +103,25 @@ def test_a_task_of_high_priority_does_not_wait_behind_low_ones_that_came_before(
     assert lines(notes).index("high") - before < len(low) / 4
 
 
-def test_a_record_in_the_wrong_lane_runs_where_there_is_room_and_is_moved_where_there_is_none(
+def test_a_task_runs_in_its_handlers_current_lane_when_the_lane_in_its_record_is_full(
     node: Node, kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
-    # Given a record of an io-short handler in the topic of another lane, as after a change of label
     notes, go = tmp_path / "notes", tmp_path / "go"
-    wrong = task_topic(topic_prefix, "cpu-short", "normal")
-    with contextlib.closing(_Misplacing(kafka, wrong)) as misplacing:
-        misplacing.store(node, "note_io", str(notes), "with room")
-        await_true(lambda: lines(notes) == ["with room"])
-        assert node.view().counters["moved"] == 0
-        # When its own lane is full
-        held = submit(node, "hold_io", 3000, str(go))
-        await_true(lambda: node.view().counters["delivered"] > 1)
-        await_true(lambda: room_of(node, "io-short") == 0)
-        moved = misplacing.store(node, "note_io", str(notes), "without room")
-        # Then it goes there and waits its turn
-        await_true(lambda: node.view().counters["moved"] == 1)
-        assert lines(notes) == ["with room"]
-        go.touch()
-        assert node.wait([*held, moved], timeout_s=WITHIN_S) == []
-        assert lines(notes) == ["with room", "without room"]
-
-
-class _Misplacing:
-    """Stores tasks in a topic of its choice."""
-
-    def __init__(self, kafka: str, topic: str) -> None:
-        self._topic = topic
-        self._producer = TaskProducer(kafka, acks="all", name="test")
-
-    def store(self, node: Node, handler: str, *args: object) -> int:
-        (key,) = node.reserve(1, timeout_s=WITHIN_S)
-        envelope = Envelope(handler=handler, arguments=encode_arguments(args, {}))
-        record = (self._topic, encode_key(key), encode_envelope(envelope))
-        assert self._producer.produce_many([record], timeout_s=WITHIN_S) == [None]
-        return key
-
-    def close(self) -> None:
-        self._producer.stop()
-
-
-def room_of(node: Node, lane: str) -> int:
-    return node._core.executor.room(Lane(lane))
+    held = submit(node, "hold", 100, str(go))
+    await_true(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
+    (key,) = node.reserve(1, timeout_s=WITHIN_S)
+    value = task_record(Envelope(handler="note_io", arguments=encode_arguments((str(notes), "ran"), {})), "cpu-long")
+    producer = TaskProducer(kafka, acks="all", name="test")
+    try:
+        assert producer.produce_many([(tasks_topic(topic_prefix), encode_key(key), value)], timeout_s=WITHIN_S) == [
+            None
+        ]
+    finally:
+        producer.stop()
+    assert node.wait([key], timeout_s=WITHIN_S) == []
+    assert lines(notes) == ["ran"]
+    go.touch()
+    assert node.wait(held, timeout_s=WITHIN_S) == []
 
 
 def test_what_the_executor_cannot_take_at_once_it_takes_in_parts(
@@ -152,6 +129,5 @@ def test_what_the_executor_cannot_take_at_once_it_takes_in_parts(
 ) -> None:
     """Its bound is 20,000 tasks; more may wait for it when tasks run again, or fall due in a lane that stands still."""
     monkeypatch.setattr("quorate.executor.engine.intake.HELD_TASKS_MAX", 50)
-    monkeypatch.setattr("quorate.cluster.node.flow.flow_thread.OFFER_TASKS_MAX", 20, raising=False)
     keys = submit(node, "note", 1000, str(tmp_path / "notes"), "quick")
     assert node.wait(keys, timeout_s=WITHIN_S) == []

@@ -19,12 +19,12 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.submitting.unique_store import DEAD_VALUE, UNIQUE_VALUE
 from quorate.cluster.values.dead_record import encode_dead
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.parked_record import encode_parked
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import dead_topic, parked_topic, task_topic, task_topics
+from quorate.cluster.values.topics import dead_topic, tasks_topic
 from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.ledger_member import ledger_member
+from tests.integration.logged_tasks import task_record
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -71,8 +71,8 @@ class Ground:
         return [one for page in self.client.settle_dead(verb, chosen, who="tester") for one in page.tasks]
 
     def stored(self, keys: Sequence[int]) -> list[int]:
-        """How often each of them stands in the task topics."""
-        found = read_record_keys(self.kafka, task_topics(self.prefix), timeout_s=WITHIN_S)
+        """How often each of them is in the task topic."""
+        found = read_record_keys(self.kafka, [tasks_topic(self.prefix)], timeout_s=WITHIN_S)
         return [found.count(key) for key in keys]
 
     def store(self, topic: str, key: bytes, value: bytes) -> None:
@@ -207,7 +207,7 @@ def test_many_are_discarded_in_slices_and_stay_discarded_after_a_restart(ground:
 
 def test_a_record_that_is_no_task_is_listed_by_its_place_and_can_only_be_discarded(ground: Ground) -> None:
     # Given
-    ground.store(task_topic(ground.prefix, "cpu-short", "normal"), b"stranger", b"no envelope")
+    ground.store(tasks_topic(ground.prefix), b"stranger", b"no envelope")
     until(lambda: bool(ground.dead()), "it is listed")
     [one] = ground.dead()
     assert one.key == 0
@@ -232,7 +232,7 @@ def test_a_dead_record_whose_task_succeeded_after_all_is_none(ground: Ground) ->
 
 
 def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_path: Path) -> None:
-    ground.client.pause("handler:works")  # what is parked of it stays there
+    ground.client.pause("handler:works")  # so that the stored task never runs
     with ledger_member(ground.client, tmp_path) as member:
         # Given
         done, undone, fine = member.reserve(3)
@@ -240,11 +240,7 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_pat
         member.doubt([done], "the mail server does not answer")
         member.doubt([undone], "the bank does not answer")
         envelope = Envelope(handler="works", arguments=encode_arguments(("x",), {}), submitted_ms=17)
-        ground.store(
-            parked_topic(ground.prefix),
-            encode_key(done),
-            encode_parked(task_topic(ground.prefix, "cpu-short", "normal"), encode_envelope(envelope)),
-        )
+        ground.store(tasks_topic(ground.prefix), encode_key(done), task_record(envelope))
         # Then
         [page] = ground.client.doubts()
         assert [(one.key, one.why, one.attempt) for one in page.doubts] == [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -12,15 +13,13 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from confluent_kafka import ConsumerGroupState, KafkaException
-from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import parked_topic, task_topics
+from quorate.cluster.values.topics import PARTITIONS
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -46,7 +45,6 @@ class Steered:
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
-        self.admin = AdminClient({"bootstrap.servers": kafka})
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=self.prefix)
         described = self.cluster.up()
         self.apis = {node["name"]: node["api"] for node in described["nodes"]}
@@ -56,19 +54,13 @@ class Steered:
         self.effects.mkdir()
 
     def until_settled(self) -> None:
-        """Partitions have their owners: what is in hand while they move may run twice, which is another promise's matter."""
-        topics = [*task_topics(self.prefix), parked_topic(self.prefix)]
+        """Wait until every node owns its share of the partitions."""
 
-        def is_settled() -> bool:
-            # One by one: asked for all together, the library sometimes answers for none while a coordinator is loading.
-            asked = (self.admin.describe_consumer_groups([topic], request_timeout=5) for topic in topics)
-            try:
-                groups = [future.result(WITHIN_S) for one in asked for future in one.values()]
-            except KafkaException:  # it is loading
-                return False
-            return all(one.state is ConsumerGroupState.STABLE and len(one.members) == 3 for one in groups)
+        def owned(log: Path) -> int:
+            counts = re.findall(r"partitions_changed owned=(\d+)", log.read_text())
+            return int(counts[-1]) if counts else 0
 
-        until(is_settled, "each group has three members")
+        until(lambda: [owned(log) for log in self.logs] == [PARTITIONS // 3] * 3, "the partitions are shared")
 
     def submit(self, handler: str, count: int = TASKS) -> list[int]:
         handles = self.client.submit_many(handler, [(str(self.effects),)] * count)
@@ -89,14 +81,11 @@ class Steered:
                     f"{api} knows that {subject} is paused",
                 )
 
-    def counted(self, counter: str) -> int:
-        return sum(view.counters.get(counter, 0) for view in self.client.nodes())
-
     def waiting(self, lane: str) -> int:
         return next(one.tasks for one in self.client.lanes()[0].backlog if one.lane == lane)
 
-    def until_parked(self, count: int, before: int) -> None:
-        until(lambda: self.counted("parked") - before >= count, f"{count} tasks are parked")
+    def until_parked(self, count: int) -> None:
+        until(lambda: self.waiting("parked") == count, f"{count} tasks are parked")
 
     def states(self, keys: Sequence[int]) -> set[TaskState]:
         return {status.state for status in self.client.statuses(keys)}
@@ -126,18 +115,16 @@ def as_before(steered: Steered) -> Iterator[None]:
 
 def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_once(steered: Steered) -> None:
     # Given
-    before = steered.counted("parked")
     steered.pause("handler:held")
     # When
     held, free = steered.submit("held"), steered.submit("free")
     steered.client.wait(free, WITHIN_S)
-    steered.until_parked(TASKS, before)
+    steered.until_parked(TASKS)
     # Then
     assert steered.runs(free) == [1] * TASKS
     assert steered.runs(held) == [0] * TASKS
     assert steered.states(held) == {TaskState.WAITING}
     assert codes(steered.client, held[0]) == ["handler-paused"]
-    until(lambda: steered.waiting("parked") == TASKS, "any node shows how many are parked")
     # When
     steered.client.resume("handler:held")
     steered.client.wait(held, WITHIN_S)
@@ -161,11 +148,10 @@ def test_what_was_submitted_before_the_pause_and_had_not_started_is_held_too(ste
 
 def test_parked_tasks_outlive_a_killed_node_and_run_once(steered: Steered) -> None:
     # Given
-    before = steered.counted("parked")
     steered.pause("handler:held")
     keys = steered.submit("held")
-    steered.until_parked(TASKS, before)
-    # When: an owner of parked partitions dies; the rest take over and resume
+    steered.until_parked(TASKS)
+    # When: an owner of partitions dies; the rest take over and resume
     steered.cluster.kill("node2")
     steered.client.resume("handler:held")
     steered.client.wait(keys, WITHIN_S)
@@ -175,11 +161,10 @@ def test_parked_tasks_outlive_a_killed_node_and_run_once(steered: Steered) -> No
     assert steered.runs(keys) == [1] * TASKS
 
 
-def test_a_node_that_is_killed_while_it_takes_tasks_out_loses_none(steered: Steered) -> None:
-    before = steered.counted("parked")
+def test_a_node_that_is_killed_just_after_a_resume_loses_none(steered: Steered) -> None:
     steered.pause("handler:held")
     keys = steered.submit("held", 3000)
-    steered.until_parked(3000, before)
+    steered.until_parked(3000)
     steered.client.resume("handler:held")
     until(lambda: sum(steered.runs(keys)) > 0, "some of it runs")
     steered.cluster.kill("node3")
@@ -193,10 +178,9 @@ def test_a_node_that_is_killed_while_it_takes_tasks_out_loses_none(steered: Stee
 
 def test_a_purge_cancels_what_was_submitted_before_it_and_nothing_after(steered: Steered) -> None:
     # Given
-    before = steered.counted("parked")
     steered.pause("handler:held")
     old = steered.submit("held")
-    steered.until_parked(TASKS // 2, before)  # the rest is still on its way to the parked topic
+    steered.until_parked(TASKS)
     # When
     steered.client.purge("handler:held")
     new = steered.submit("held", 50)

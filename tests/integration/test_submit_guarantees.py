@@ -11,11 +11,10 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
-from quorate.cluster.values.envelope import GUARANTEE, decode_envelope
+from quorate.cluster.values.envelope import GUARANTEE
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.topics import task_topics
+from tests.integration.logged_tasks import logged_tasks
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -37,14 +36,8 @@ class Ground:
         self.client = Client(self.cluster.up()["nodes"][0]["api"], timeout_s=WITHIN_S)
 
     def stored(self) -> dict[int, object]:
-        """Of each record in the task topics, what it says of its guarantee."""
-        found: dict[int, object] = {}
-        for topic in task_topics(self.prefix):
-            with TopicSlice(self.kafka, topic, timeout_s=WITHIN_S) as part:
-                for record in part.records(""):
-                    options = decode_envelope(record.value).options
-                    found[int.from_bytes(record.key, "big")] = options.get(GUARANTEE)
-        return found
+        """Return the guarantee in each record of the task topic."""
+        return {key: task.options.get(GUARANTEE) for key, _, task in logged_tasks(self.kafka, self.prefix)}
 
 
 @contextmanager
