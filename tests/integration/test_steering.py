@@ -40,6 +40,12 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> N
         time.sleep(0.05)
 
 
+def owned(log: Path) -> set[int]:
+    """Return the partitions that a node last logged as its own."""
+    reports = re.findall(r"partitions_changed owned=(\S+)", log.read_text())
+    return set(map(int, re.findall(r"\d+", reports[-1]))) if reports else set()
+
+
 class Steered:
     """A cluster of three, a client of all, and the folder of effects."""
 
@@ -56,11 +62,7 @@ class Steered:
     def until_settled(self) -> None:
         """Wait until every node owns its share of the partitions."""
 
-        def owned(log: Path) -> int:
-            counts = re.findall(r"partitions_changed owned=(\d+)", log.read_text())
-            return int(counts[-1]) if counts else 0
-
-        until(lambda: [owned(log) for log in self.logs] == [PARTITIONS // 3] * 3, "the partitions are shared")
+        until(lambda: [len(owned(log)) for log in self.logs] == [PARTITIONS // 3] * 3, "the partitions are shared")
 
     def submit(self, handler: str, count: int = TASKS) -> list[int]:
         handles = self.client.submit_many(handler, [(str(self.effects),)] * count)
