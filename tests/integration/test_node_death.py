@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.takeover import take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
@@ -19,6 +18,8 @@ BEFORE_ANY_CLOCK_S = 5.0  # Kafka gives up a silent member after 6 s, the ledger
 def test_claims_of_a_killed_node_are_taken_over_before_any_clock_could_say_that_it_is_dead(
     kafka: str, tmp_path: Path, topic_prefix: str
 ) -> None:
+    from bench.takeover import take_over
+
     found = take_over(kafka, tmp_path / "takeover", claims=200, prefix=topic_prefix)
     assert found.claims == found.checked == 200
     assert found.starts_s < BEFORE_ANY_CLOCK_S
