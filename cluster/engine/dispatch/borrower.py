@@ -6,7 +6,7 @@ A node asks only for tasks that its executor has room for, and never lends a bor
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
@@ -67,8 +67,8 @@ class Borrower:
                 found[queue.handler, queue.kind] += tasks
         return found
 
-    def loans(self) -> list[int]:
-        return list(self._loans)
+    def loans(self) -> Collection[int]:
+        return self._loans.keys()
 
     def hear_offers(self, peer: str, offers: Offers, now: float) -> None:
         self._offers[peer], self._heard_s[peer] = dict(offers.queues), now

@@ -67,9 +67,12 @@ class Lender:
     def is_settling(self) -> bool:
         return any(lent.finished for lent in self._loans.values())
 
-    def offer(self, now: float) -> list[Send]:
+    def has_lent(self, peer: str, number: int) -> bool:
+        return (peer, number) in self._loans
+
+    def offer(self, now: float, *, may_lend: bool) -> list[Send]:
         """Tell the other nodes which queues have waiting tasks, when that has changed and at regular intervals."""
-        if not (self._index.waiting or self._offered):
+        if not (may_lend and (self._index.waiting or self._offered)):
             self._seen, self._is_changing = (), False
             return []
         if now < self._look_s:
@@ -82,9 +85,11 @@ class Lender:
         }
         self._seen, self._is_changing = waiting, len(offers) < len(waiting)
         self._look_s = now + LOOK_S + LOOK_S_PER_QUEUE * len(waiting)
+        if is_due:
+            self._repeat_s = now + STATUS_EVERY_S
         if offers.keys() == self._offered and not (is_due and offers):
             return []
-        self._offered, self._repeat_s = set(offers), now + STATUS_EVERY_S
+        self._offered = set(offers)
         data = encode_message(Offers(list(offers.items())))
         return [Send(peer, data) for peer in peers]
 
@@ -155,11 +160,9 @@ class Lender:
         found: dict[QueueId, int] = {}
         groups, room = self._index.queues, OFFERS_BYTES_MAX
         for name, group in list(groups.items()):
-            if self._node.is_paused(next(iter(group))):
-                continue
             for queue in list(islice(group, OFFERS_PER_HANDLER)):
-                tasks = self._index.waiting_in(queue)
-                if tasks and queue != UNREADABLE and not self._node.is_paused(queue):
+                tasks = 0 if queue == UNREADABLE or self._node.is_paused(queue) else self._index.waiting_in(queue)
+                if tasks:
                     found[queue] = tasks
                     room -= len(header_of(queue)) + 5
                 if rotate or not tasks:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import insort
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -26,6 +25,9 @@ class _Chunk:
     stored_ms: int
     size: int
     taken: int = 0
+
+    def head(self) -> int:
+        return self.group.offsets[self.taken]
 
     def waiting(self) -> Sequence[int]:
         return self.group.offsets[self.taken :]
@@ -67,7 +69,7 @@ class Line:
         if not (self.uncached and self.appetite):
             return False
         is_low = self.cached < self.appetite and self.cached_bytes < PREFETCH_BYTES
-        return is_low or (bool(self._chunks) and self.uncached.min() < self._chunks[0].group.offsets[0])
+        return is_low or (bool(self._chunks) and self.uncached.min() < self._chunks[0].head())
 
     def append(self, group: RecordGroup, offsets: BitMap64, size: int, stored_ms: int) -> None:
         """Add newly scanned records, whose values take `size` bytes. They are cached unless earlier ones are not."""
@@ -85,7 +87,7 @@ class Line:
         """Cache the bodies of records that were read again. All of them must be in `uncached`."""
         self.uncached -= BitMap64(group.offsets)
         chunk = self._chunk(group, sum(map(len, group.values)), stored_ms)
-        insort(self._chunks, chunk, key=lambda each: each.group.offsets[0])
+        self._chunks = deque(sorted([*self._chunks, chunk], key=_Chunk.head))
 
     def take(self, count: int, bytes_max: int) -> RecordGroup:
         """Remove up to `count` cached records and about `bytes_max` bytes from the head, but at least one record."""
@@ -94,6 +96,8 @@ class Line:
         values: list[bytes] = []
         while self._chunks and len(offsets) < count and bytes_max > 0:
             chunk = self._chunks[0]
+            if offsets and chunk.head() < offsets[-1]:
+                break  # chunks overlap after tasks were given back, and a batch must be in ascending order
             group, each_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
             fitting = max(not offsets, bytes_max // each_bytes)
             part = slice(chunk.taken, chunk.taken + min(count - len(offsets), fitting))

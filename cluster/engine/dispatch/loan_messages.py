@@ -15,6 +15,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.log_record import decode_queue
 from quorate.cluster.values.queues import QueueId
 
+COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
 STATUS_EVERY_S = 0.5
 SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
 
@@ -87,11 +88,9 @@ def _message(fields: Any) -> Message | None:
         case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
             return Ask(number, decode_queue(queue), tasks)
         case ["Loan", number, remaining, str(topic), partition, offsets, list(keys), list(values), below, waited, *_]:
-            is_whole = _are_counts(offsets) and len(keys) == len(offsets) and len(values) in (0, len(keys))
-            is_typed = _are_counts([number, remaining, partition, below, waited]) and {*map(type, keys + values)} <= {
-                bytes
-            }
-            if is_whole and is_typed:
+            is_typed = _are_counts(offsets) and _are_counts([number, remaining, partition, below, waited])
+            is_whole = is_typed and len(keys) == len(offsets) and len(values) in (0, len(keys))
+            if is_whole and offsets == sorted(set(offsets)) and {*map(type, keys + values)} <= {bytes}:
                 return Loan(number, remaining, topic, partition, offsets, keys, values, below, waited)
         case ["Settle", int(number), finished, returned, *_] if _are_counts(finished) and _are_counts(returned):
             return Settle(number, finished, returned)
@@ -101,4 +100,5 @@ def _message(fields: Any) -> Message | None:
 
 
 def _are_counts(numbers: Any) -> bool:
-    return isinstance(numbers, list) and {*map(type, numbers)} <= {int} and min(numbers, default=0) >= 0
+    is_typed = isinstance(numbers, list) and {*map(type, numbers)} <= {int}
+    return is_typed and min(numbers, default=0) >= 0 and max(numbers, default=0) <= COUNT_MAX

@@ -18,6 +18,7 @@ LINE_BYTES = 2 << 20
 SWEEP_BYTES = 512 << 10
 LOAN_BYTES = 16 << 20
 OVERDRAFT = 1.25  # of the cache budget, while recently read bodies are protected from eviction
+OVERDRAWN_BYTES = 64 << 10  # beyond that, only lines without any body are read, and only this much
 AFTER_FAILURE_S = 0.2
 
 
@@ -50,12 +51,14 @@ class Rereads:
         reading = Counter(map(type, self._open.values())) if self._open else Counter()
         if index.hungry:
             index.trim_cache(now)
-        while index.hungry and reading[Line] < LINES_MAX and index.cached_bytes <= OVERDRAFT * index.cache_bytes:
+        is_overdrawn = index.cached_bytes > OVERDRAFT * index.cache_bytes
+        bytes_max = OVERDRAWN_BYTES if is_overdrawn else LINE_BYTES
+        while index.hungry and reading[Line] < LINES_MAX:
             line = next(iter(index.hungry))
             del index.hungry[line]
-            if line.is_hungry and line not in self._open.values():
+            if line.is_hungry and not (is_overdrawn and line.cached) and line not in self._open.values():
                 reading[Line] += 1
-                requests.append(self._request(line, *line.place[1:3], *line.next_to_read(), LINE_BYTES))
+                requests.append(self._request(line, *line.place[1:3], *line.next_to_read(), bytes_max))
         if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
             requests.append(self._request(partition, *partition.id[:2], first, stop, SWEEP_BYTES))

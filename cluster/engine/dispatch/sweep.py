@@ -54,6 +54,8 @@ class Sweep:
 
     Attributes:
         unsettled: Records whose `Copy` is under way. The caller subtracts those that Kafka has acknowledged.
+        copied_busy: Keys that were copied while in flight. The caller holds their copies, which would otherwise pile up
+            behind a long task and count toward its tenant's limit.
     """
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]) -> None:
@@ -62,6 +64,7 @@ class Sweep:
         self._rules, self._cancellations, self._cancelled_s = OperatorRules(), 0, float("-inf")
         self._marks: dict[int, tuple[int, float]] = {}  # by assignment: an earlier scan position, and its time
         self.unsettled = 0
+        self.copied_busy: set[int] = set()
         self.counters: Counter[str] = Counter()
 
     def plan(self, now: float, wall_ms: int) -> None:
@@ -74,6 +77,7 @@ class Sweep:
         if self._cancellations != (cancellations := self._node.cancellations()):
             self._cancellations, self._cancelled_s = cancellations, now
         self._rules, partitions = rules, self._index.partitions
+        self.copied_busy = set(filter(self._is_busy, self.copied_busy))
         self._marks = {number: mark for number, mark in self._marks.items() if number in partitions}
         for number, partition in partitions.items():
             if partition.open and number not in self._passes and not partition.is_leaving and not self.unsettled:
@@ -82,7 +86,7 @@ class Sweep:
                     offsets = partition.open.copy()
                     offsets.remove_range(copy_below, partition.position)
                 for line in partition.lines.values():
-                    if self._needs_sweep(line, now, wall_ms):
+                    if self._needs_sweep(line, partition, now, wall_ms):
                         unseen = line.open.copy()
                         unseen.remove_range(0, line.swept_below)
                         offsets |= unseen
@@ -140,7 +144,7 @@ class Sweep:
             return 0
         return partition.position
 
-    def _needs_sweep(self, line: Line, now: float, wall_ms: int) -> bool:
+    def _needs_sweep(self, line: Line, partition: Partition, now: float, wall_ms: int) -> bool:
         queue = line.place.queue
         if not line.waiting:
             return False
@@ -149,8 +153,9 @@ class Sweep:
             return now - line.swept_s >= STALE_MS / 1000
         if wall_ms - line.since_ms < STALE_MS and not self._node.is_paused(queue):
             return False
+        is_inherited = line.suspects > 0 and line.swept_below < partition.end  # a dead owner may have finished some
         # A cancellation is marked some time after it was requested.
-        may_have_ended = queue.expires or line.suspects > 0 or line.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
+        may_have_ended = queue.expires or is_inherited or line.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
         if may_have_ended and now - line.swept_s >= STALE_MS / 1000 + REST_S_PER_TASK * line.waiting:
             line.swept_below = 0
             return True
@@ -183,6 +188,7 @@ class Sweep:
             else:
                 values = [header_of(group.queue) + value for value in chosen.values]
                 out.append(Copy(line.place, chosen.offsets, chosen.keys, values, line.place.partition))
+                self.copied_busy.update(filter(self._is_busy, (keys[at] for at in positions)))
                 self.counters["copied_forward"] += len(values)
                 self.unsettled += len(values)
         return out

@@ -100,9 +100,10 @@ class TaskQueues:
             case Opened():
                 self._index.open(event, now)
             case Leaving(partition=(_, _, assignment)):
-                self._index.partitions[assignment].is_leaving = True
-                self._upkeep.leaving.add(assignment)
-                self._out.append(Revoke((Source.INDEX, assignment)))
+                if (partition := self._index.partitions.get(assignment)) is not None:
+                    partition.is_leaving = True
+                    self._upkeep.leaving.add(assignment)
+                    self._out.append(Revoke((Source.INDEX, assignment)))
             case Closed(partition=(_, _, assignment)):
                 self._upkeep.leaving.discard(assignment)
                 self._index.close(assignment)
@@ -118,9 +119,9 @@ class TaskQueues:
         match message := loans.decode_message(data):
             case loans.Offers():
                 self._borrower.hear_offers(peer, message, now)
-            case loans.Ask():
+            case loans.Ask() if not self._lender.has_lent(peer, message.number):
                 self._lend(peer, message, may_lend=may_lend and not self._node.is_paused(message.queue))
-            case loans.Loan():
+            case loans.Loan() if message.number not in self._borrower.loans():
                 self._borrow(peer, message)
             case loans.Settle() | loans.Holding():
                 self._lender.hear(peer, message, now)
@@ -197,7 +198,7 @@ class TaskQueues:
         out += self._upkeep.progress(now)
         out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
         out += self._borrower.report(now)
-        out += self._lender.offer(now) if is_connected else ()
+        out += self._lender.offer(now, may_lend=is_connected)
         return self._instructions()
 
     def _follow_rules(self) -> None:
@@ -271,6 +272,8 @@ class TaskQueues:
         busy = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         if is_lending or self._lender.keys:
             busy |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
+        if self._sweep.copied_busy:
+            busy.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
         if busy or any(executed):
             rows = list(zip(keys, records.offsets, executed, strict=True))
             self._settle(place, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
@@ -348,6 +351,8 @@ class TaskQueues:
 
     def _count(self, queue: QueueId, change: int) -> None:
         self._in_flight[queue.handler] += change
+        if not self._in_flight[queue.handler]:
+            del self._in_flight[queue.handler]
         if queue.tenant:
             self.tenants.count(queue, change)
 
