@@ -25,6 +25,8 @@ BENCHES = {  # for how many seconds one may run, twice what it takes on two core
     "latency": 300,
     "delay": 600,
     "lanes": 300,
+    "fairness": 300,
+    "balance": 300,
     "outbox": 300,
     "ledger": 300,
     "failover": 300,

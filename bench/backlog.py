@@ -1,10 +1,11 @@
-"""A queue filled beforehand, and the broker that holds it: what the benches of throughput share."""
+"""The broker of a benchmark, and a fast way to fill its task log."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import shutil
+import time
 import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,7 +17,9 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.topics import all_topics
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.topics import all_topics, tasks_topic
 from quorate.executor import encode_arguments
 
 HANDLER = "noop"
@@ -62,28 +65,40 @@ def make_topics(kafka: str, prefix: str) -> None:
     ensure_topics(kafka, all_topics(prefix), timeout_s=20.0)
 
 
-def fill(kafka: str, topic: str, keys: Sequence[int], *, handler: str = HANDLER) -> None:
-    """One task of `handler` without arguments for each of `keys`, acknowledged when this returns."""
-    value = encode_envelope(Envelope(handler=handler, arguments=encode_arguments((), {})))
+def task_record(queue: QueueId, *arguments: object) -> bytes:
+    """Return the record of a task in `queue` that is submitted now."""
+    encoded, now_ms = encode_arguments(arguments, {}), time.time_ns() // 1_000_000
+    return header_of(queue) + encode_envelope(Envelope(handler=queue.handler, arguments=encoded, submitted_ms=now_ms))
+
+
+def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atomic: bool = False) -> None:
+    """Write `record` to the task log once per key, and wait until Kafka has acknowledged all copies.
+
+    With `is_atomic`, the records are written in one transaction, so that no consumer sees any before the last is stored.
+    """
     failed: list[str] = []
     producer = Producer(
         {
             "bootstrap.servers": kafka,
-            "acks": "1",
             "linger.ms": 5,
             "queue.buffering.max.messages": len(keys) + FILL_RECORDS,
             "partitioner": "murmur2_random",
+            "delivery.report.only.error": True,
+            "on_delivery": lambda error, _: failed.append(str(error)),
+            "log_level": 3,
+            **({"transactional.id": f"{prefix}.fill"} if is_atomic else {"acks": "1"}),
         }
     )
-
-    def reported(error: object, _: object) -> None:
-        if error is not None:
-            failed.append(str(error))
-
+    if is_atomic:
+        producer.init_transactions(FILL_WITHIN_S)
+        producer.begin_transaction()
+    queued = 0
     for start in range(0, len(keys), FILL_RECORDS):
-        records = [{"key": encode_key(key), "value": value} for key in keys[start : start + FILL_RECORDS]]
-        producer.produce_batch(topic, records, on_delivery=reported)
+        records = [{"key": encode_key(key), "value": record} for key in keys[start : start + FILL_RECORDS]]
+        queued += producer.produce_batch(tasks_topic(prefix), records)
         producer.poll(0)
-    left = producer.flush(FILL_WITHIN_S)
+    left = producer.flush(FILL_WITHIN_S) + len(keys) - queued
     if left or failed:
         raise RuntimeError(f"{left + len(failed)} of {len(keys)} tasks were not stored: {failed[:1]}")
+    if is_atomic:
+        producer.commit_transaction(FILL_WITHIN_S)

@@ -24,10 +24,12 @@ import msgpack
 from confluent_kafka import Consumer
 from pyroaring import BitMap64
 
-from bench.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics
+from bench.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics, task_record
 from bench.measurement import bench_options, figure, tell
-from quorate.cluster.kafka.writing.producer import FETCH_AGAIN_MS
-from quorate.cluster.values.topics import task_topic
+from quorate.cluster.kafka.consuming.consumers import PROPERTIES
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.topics import tasks_topic
 from quorate.executor import decode_arguments
 
 FETCH_RECORDS = 500
@@ -35,7 +37,9 @@ BATCH_TASKS = 128
 AHEAD_BATCHES = 2  # a worker: one that it runs, one that waits in its socket
 COMMIT_EVERY_S = 0.2
 GIVE_UP_S = 60.0
-READING = {"queued.max.messages.kbytes": 16_384, "fetch.queue.backoff.ms": FETCH_AGAIN_MS}
+READING = {"queued.max.messages.kbytes": 16_384, "fetch.queue.backoff.ms": PROPERTIES["fetch.queue.backoff.ms"]}
+QUEUE = QueueId(HANDLER)
+FIELDS_AT = len(header_of(QUEUE)) + 3  # after the header, and the envelope's magic bytes and version
 LENGTH = struct.Struct(">I")
 RUNS, RUNS_QUICK = 5, 3
 TASKS, TASKS_QUICK = 600_000, 300_000  # fewer would be measured out of what was read ahead
@@ -46,9 +50,9 @@ def ceiling_tasks_per_s(kafka: str, count: int) -> float:
     """`count` records are there beforehand; from the first batch in to the last outcome back."""
     prefix = fresh_prefix()
     make_topics(kafka, prefix)
-    fill(kafka, task_topic(prefix, "cpu-short", "normal"), range(1, count + 1))
+    fill(kafka, prefix, range(1, count + 1), task_record(QUEUE))
     with _workers(WORKERS) as sockets:
-        return _drain(kafka, task_topic(prefix, "cpu-short", "normal"), count, sockets)
+        return _drain(kafka, tasks_topic(prefix), count, sockets)
 
 
 def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket]) -> float:
@@ -162,7 +166,7 @@ def _work(one: socket.socket) -> None:
             ended = []
             for key, value in batch:
                 started = time.perf_counter()
-                handler, _, arguments, _, _ = msgpack.unpackb(value[3:])
+                handler, _, arguments, _, _ = msgpack.unpackb(value[FIELDS_AT:])
                 args, kwargs = decode_arguments(arguments)
                 handlers[handler](*args, **kwargs)
                 ended.append(int.from_bytes(key, "big"))

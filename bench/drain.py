@@ -1,8 +1,8 @@
-"""How fast real nodes run a queue that was filled before: the part of `bench.noop` that needs a cluster.
+"""Measure how fast real nodes run a backlog. This is the part of `bench.noop` that needs a cluster.
 
-Node processes, their ledger on a disk with flushing on, a real broker. The lane is paused as an operator would, its topic is filled, the
-lane is resumed. The clock runs from the first to the last executed key, as a node tells through its API; the questions cost that node
-something, and the last answer comes late by up to one question: both count against us.
+The backlog is written in one Kafka transaction, so the nodes see all of it appear together. A pause would not do: nodes
+index and cache paused tasks, and that work would go unmeasured. The clock runs from the first executed key to the last,
+as one node reports them. Polling costs that node some time, and the last report can be one poll late.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from pathlib import Path
 
 import psutil
 
-from bench.backlog import HANDLER, fill
+from bench.backlog import HANDLER, fill, task_record
 from bench.running_cluster import Running, running_cluster
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.topics import task_topic
+from quorate.cluster.values.queues import QueueId
 
 HANDLERS = ("bench.noop_handlers",)
 LANE = "cpu-short"
@@ -46,17 +46,19 @@ class Queue:
 
 def drain(kafka: str, directory: Path, queue: Queue) -> Drained:
     """`directory` is new for each call."""
-    with running_cluster(directory, queue.modules, kafka, nodes=queue.nodes, workers=queue.workers) as running:
+    with (
+        running_cluster(directory, queue.modules, kafka, nodes=queue.nodes, workers=queue.workers) as running,
+        Client(str(running.nodes[0]["api"])) as first,
+    ):
+        first.nodes()  # connect before the tasks appear
         fill_lane(running, kafka, queue.tasks, handler=queue.handler)
-        with Client(str(running.nodes[0]["api"])) as first:
-            return _follow(first, queue.tasks, with_children([int(node["pid"]) for node in running.nodes]))
+        return _follow(first, queue.tasks, with_children([int(node["pid"]) for node in running.nodes]))
 
 
 def fill_lane(running: Running, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:
-    """Returns when all are stored, and the nodes begin."""
-    running.client.pause(f"lane:{LANE}")
-    fill(kafka, task_topic(running.prefix, LANE, "normal"), running.client.reserve(tasks), handler=handler)
-    running.client.resume(f"lane:{LANE}")
+    """Store `tasks` tasks without arguments. The nodes start on them when this returns."""
+    record = task_record(QueueId(handler, lane=LANE))
+    fill(kafka, running.prefix, running.client.reserve(tasks), record, is_atomic=True)
 
 
 def _follow(client: Client, tasks: int, processes: list[psutil.Process]) -> Drained:

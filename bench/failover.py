@@ -61,7 +61,7 @@ def task_figures(failovers: Sequence[Failover], why: str) -> dict[str, Any]:
 
     return {
         "submits_answered_again_s": seconds("submits_answered_again_s", 0.3),
-        "executions_resumed_s": seconds("executions_resumed_s", 1.0),
+        "executions_resumed_s": seconds("executions_resumed_s", 0.5),
         "executions_pause_s": seconds("executions_pause_s"),
         "submitted_per_s": figure([one.tasks_per_s for one in failovers], "1/s", why=why),
         "lost": figure([one.lost for one in failovers], "", 0, at_most=True, why=why),

@@ -16,7 +16,7 @@ from quorate.executor import Context, checks, handler
 
 CHECK_S = 0.001
 WORK_S = 0.002
-LOOK_EVERY_S = 0.02
+FOREVER_S = 3_600.0
 SETTLE_S = 0.5  # how long an effect of a killed process may be on its way into the file: a system call
 
 
@@ -65,31 +65,11 @@ def _has_passed(gate: str, asked: str, context: Context) -> bool:
     return False
 
 
-_passed = checks.callback(_has_passed, is_fencing=True)
-
-
-def _wait_for(gate: str, asked: str) -> None:
-    """A claimed task that does not end before the gate is a file."""
-    while not os.path.exists(gate):
-        time.sleep(LOOK_EVERY_S)
-
-
-async def _await(gate: str, asked: str) -> None:
-    while not os.path.exists(gate):
-        await asyncio.sleep(LOOK_EVERY_S)
-
-
-# One handler for each lane: a lane of a node holds 2,000 tasks.
-GATED = {
-    "cpu-short": "gated_cpu_short",
-    "cpu-long": "gated_cpu_long",
-    "io-short": "gated_io_short",
-    "io-long": "gated_io_long",
-}
-for _lane, _name in GATED.items():
-    handler(name=_name, lane=_lane, guarantee="exactly-once", check=_passed)(
-        _await if _lane.startswith("io") else _wait_for
-    )
+@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(_has_passed, is_fencing=True))
+async def gated(gate: str, asked: str) -> None:
+    """Hold a claim until the node dies, unless the file `gate` exists when the task starts."""
+    if not os.path.exists(gate):
+        await asyncio.sleep(FOREVER_S)
 
 
 def _work(file: str, key: int) -> None:

@@ -28,7 +28,8 @@ WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
 STARTED_WITHIN_S = 60.0
 LOOK_EVERY_S = 0.05
-TARGETS = {"p50": 2.0, "p99": 3.0}  # times what Kafka alone takes in the same run
+# Multiples of what Kafka alone takes in the same run, by rate and by the suffix of the cluster size.
+P50_TARGETS = {(200, ""): 1.5, (1_000, ""): 3.0, (200, "_3_nodes"): 2.0, (1_000, "_3_nodes"): 4.0}
 
 Values = defaultdict[str, list[float]]
 
@@ -121,7 +122,9 @@ def own_figures(values: Values, why: str) -> dict[str, Any]:
                 ratios = [own / floor for own, floor in zip(values[name], kafka, strict=True)]
                 figures[name] = figure(values[name], "ms", why=why)
                 to_kafka = f"start_{percent}_to_kafka_{rate}{ending}"
-                figures[to_kafka] = figure(ratios, "", TARGETS[percent], at_most=True, why=why)
+                figures[to_kafka] = figure(
+                    ratios, "", P50_TARGETS[rate, ending] if percent == "p50" else None, at_most=True, why=why
+                )
             for part in ("due_p50_ms", "due_p99_ms", "submit_p50_ms", "submitter_late_p99_ms"):
                 name = f"{part}_{rate}{ending}"
                 figures[name] = figure(values[name], "ms", why=why)

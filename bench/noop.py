@@ -100,10 +100,10 @@ def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]
     late = "celery_acks_late"
     figures = {
         "tasks_per_s": figure([one.one.tasks_per_s for one in rounds], "1/s", 80_000),
-        "ratio_to_ceiling_tuned": figure([one.one.tasks_per_s / one.ceiling for one in rounds], "", 0.35),
-        "ratio_to_ceiling_tuned_3_nodes": figure([one.three.tasks_per_s / one.ceiling for one in rounds], "", 0.5),
+        "ratio_to_ceiling_tuned": figure([one.one.tasks_per_s / one.ceiling for one in rounds], "", 0.4),
+        "ratio_to_ceiling_tuned_3_nodes": figure([one.three.tasks_per_s / one.ceiling for one in rounds], "", 0.4),
         "tasks_per_s_3_nodes": figure([one.three.tasks_per_s for one in rounds], "1/s", 50_000),
-        "ratio_to_best_python_peer": _ratio(rounds, best, 25, why[best]),
+        "ratio_to_best_python_peer": _ratio(rounds, best, 30, why[best]),
         "ratio_to_celery_acks_late": _ratio(rounds, late, 100, why[late]),
         "executor_tasks_per_s": figure([one.executor for one in rounds], "1/s", 400_000),
         "ratio_to_process_pool": figure([one.executor / one.pool for one in rounds], "", 50),

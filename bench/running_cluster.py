@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -38,13 +38,27 @@ def running_cluster(
     prefix: str = "",
     web: bool = False,
     voters: int = 0,
+    workers_by_node: Sequence[int] = (),
+    environment: Mapping[str, str] | None = None,
     prepare: Callable[[Sequence[dict[str, Any]]], None] | None = None,
 ) -> Iterator[Running]:
-    """`directory` is new, and removed at the end; so is the prefix of topics, unless one is given. `web`: each node has a page.
-    `voters`: how many of them vote, 0 for all. `prepare`: gets the nodes before they start."""
+    """Start a cluster in the new `directory`, which is removed afterwards.
+
+    `prepare` receives the nodes' descriptions before they start, and `environment` is added to that of every node. The
+    other arguments are those of `LocalCluster`. By default the cluster gets a new topic prefix.
+    """
     prefix = prefix or fresh_prefix()
     cluster = LocalCluster(
-        directory, nodes, handlers, kafka=kafka, workers=workers, prefix=prefix, web=web, voters=voters
+        directory,
+        nodes,
+        handlers,
+        kafka=kafka,
+        workers=workers,
+        prefix=prefix,
+        web=web,
+        voters=voters,
+        workers_by_node=workers_by_node,
+        environment=lambda _: environment or {},
     )
     try:
         if prepare is not None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import psutil
+from confluent_kafka.admin import AdminClient
 
 from bench.backlog import HANDLER, disk_and_broker
 from bench.big_ledger import big_ledger, put_on_disk
@@ -30,6 +31,7 @@ TURNS, TURN_S = 5, 2.0
 AT_ONCE = 10_000
 HOUR_S = 3_600.0
 VOTERS = 3
+METADATA_WITHIN_S = 20.0
 TAKES_TEXT = "swallow"
 EXECUTED_KEYS = 10**8
 OF_NODES = "quorate"  # in the ledger of a node that is not embedded
@@ -64,6 +66,18 @@ def leader_of(running: Running) -> int:
     return next(view.pid for view in running.client.nodes() if view.is_leader)
 
 
+def measure_footprint(running: Running, kafka: str, values: dict[str, list[float]]) -> None:
+    """Count the cluster's partitions, and the most Kafka connections and threads that any of its nodes has."""
+    metadata = AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=METADATA_WITHIN_S)
+    topics = [topic for name, topic in metadata.topics.items() if name.startswith(f"{running.prefix}.")]
+    ports = {broker.port for broker in metadata.brokers.values()}
+    nodes = [psutil.Process(int(node["pid"])) for node in running.nodes]
+    connections = [sum(1 for one in node.net_connections() if one.raddr and one.raddr.port in ports) for node in nodes]
+    values["partitions"].append(sum(len(topic.partitions) for topic in topics))
+    values["kafka_connections_per_node"].append(max(connections))
+    values["threads_per_node"].append(max(node.num_threads() for node in nodes))
+
+
 def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[float]], *, shows_threads: bool) -> None:
     costs: dict[int, float] = {}
     for nodes in size.nodes:
@@ -83,6 +97,7 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
             of_leader_us = sum(of_thread_us for (pid, _), of_thread_us in cost.by_thread_us.items() if pid == leader)
             values[f"cpu_us_of_leader_{nodes}_nodes"].append(of_leader_us)
             if nodes == size.nodes[0]:
+                measure_footprint(running, kafka, values)
                 for _ in range(0, size.waiting, AT_ONCE):
                     client.submit_many(HANDLER, [()] * AT_ONCE, delay_s=HOUR_S)
                 waited = cost_of_task(running, RATE, size.seconds).cpu_us
@@ -128,7 +143,10 @@ def main() -> None:
             measure(directory / f"scale-{number}", kafka, size, values, shows_threads=options.threads)
             measure_alone(directory / f"alone-{number}", kafka, values)
     targets: dict[str, tuple[str, float | None]] = {
-        f"idle_cores_{few}_nodes": ("cores", 0.06),
+        f"idle_cores_{few}_nodes": ("cores", 0.05),
+        "partitions": ("", 60),
+        "kafka_connections_per_node": ("", 12),
+        "threads_per_node": ("", 50),
         f"idle_cores_{many}_nodes": ("cores", 0.15),
         f"cpu_ratio_{many}_to_{few}_nodes": ("", 1.2),
         "cpu_ratio_beside_waiting": ("", 1.2),

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import time
 
 from bench.moments import Event, note
 
 LONG_S = 1.0
+RELEASE_EVERY_S = 0.05
 
 
 def note_start(submitted_ns: int, file: str) -> None:
@@ -36,3 +38,11 @@ def burn(cpu_s: float) -> None:
     while time.thread_time() < until:
         for _ in range(1000):
             pass
+
+
+def occupy(submitted_ns: int, file: str, seconds: float, release: str = "") -> None:
+    """Record the start in `file`, and sleep for `seconds` or until the file `release` exists."""
+    note_start(submitted_ns, file)
+    until = time.monotonic() + seconds
+    while (left_s := until - time.monotonic()) > 0 and not (release and os.path.exists(release)):
+        time.sleep(min(left_s, RELEASE_EVERY_S) if release else left_s)

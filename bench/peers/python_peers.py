@@ -70,7 +70,7 @@ def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:
             fill = [str(programs / "python"), "-m", "bench.peers.submitter", peer.module, str(count)]
             subprocess.run(fill, env=environ, check=True, capture_output=True, timeout=FILL_WITHIN_S)
             program, *words = peer.worker.split()
-            with _worker([str(programs / program), *words], environ, directory / "worker.log"):
+            with running_worker([str(programs / program), *words], environ, directory / "worker.log"):
                 return steady_rate(list(_watch(counts, count, directory / "worker.log")))
     except (PeerMissing, subprocess.SubprocessError) as error:
         return str(error)
@@ -79,8 +79,8 @@ def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:
 
 
 @contextlib.contextmanager
-def _worker(command: Sequence[str], environ: dict[str, str], log: Path) -> Iterator[None]:
-    """Killed at the end with all its processes: its work is measured, its broker goes too."""
+def running_worker(command: Sequence[str], environ: dict[str, str], log: Path) -> Iterator[None]:
+    """Run a peer's worker, and kill it and its child processes afterwards."""
     with log.open("ab") as file:
         worker = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, cwd=ROOT, env=environ, start_new_session=True

@@ -1,0 +1,217 @@
+"""Measure how much a backlog delays other tasks, and how much memory it takes.
+
+Usage: `python -m bench.fairness [--json] [--quick] [--tasks N] [--only CASE ...]`
+
+One cluster of three nodes gets one backlog, which belongs to one tenant. The backlog is paused, limited and released in
+turn, while probe tasks of the same cost are submitted at a steady rate. The start delay of a probe is the time from its
+submit call to the first line of its handler.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from bench.backlog import disk_and_broker, fill, task_record
+from bench.callers import percentile
+from bench.fairness_handlers import TASK_S
+from bench.latency import THREADS, Values, started_waits
+from bench.measurement import bench_options, figure, tell
+from bench.open_loop import open_loop
+from bench.running_cluster import Running, running_cluster
+from quorate.cluster.client.client import Client
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.refusals import tenant_digest
+
+HANDLERS = ("bench.fairness_handlers",)
+NODES, SLOTS_PER_NODE = 3, 64
+FULL_SPEED_PER_S = NODES * SLOTS_PER_NODE / TASK_S
+PROBES_PER_S = 40
+CACHE_MB = 8  # the minimum, so that the first quarter of the default backlog fills the cache
+BULK = QueueId("bulk", lane="io-long", tenant=tenant_digest("big"))
+BULKY = QueueId("bulky", lane="io-long")
+LARGE_BYTES = 50_000
+LIMITS = {"rate_limited": ("rate:bulk", 300), "concurrency_limited": ("total:bulk", 2)}
+BLOCKED = ("paused", *LIMITS)
+FLOODS = ("large_arguments", "flood", "small_tenant")
+CASES = (*BLOCKED, *FLOODS, "node_killed")
+FILL_TASKS = 250_000  # keys that are reserved and written together
+NO_BACKPRESSURE_S = 30_000_000  # the small tenant submits to the handler that has the backlog
+INDEXED_WITHIN_S = 120.0
+LOOK_EVERY_S = 0.1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """The size of a run: `tasks` in the backlog, and `seconds` of probes per case, which follow `settle_s` of none."""
+
+    runs: int
+    tasks: int
+    seconds: float
+    settle_s: float
+
+
+FULL = Plan(runs=1, tasks=1_000_000, seconds=8.0, settle_s=2.0)
+QUICK = replace(FULL, seconds=4.0)
+
+
+class Experiment:
+    """Runs the cases on one cluster and appends their results to `values`."""
+
+    def __init__(self, running: Running, kafka: str, directory: Path, plan: Plan, values: Values) -> None:
+        self._running, self._client, self._kafka = running, running.client, kafka
+        self._directory, self._plan, self._values = directory, plan, values
+
+    def run(self, cases: Collection[str]) -> None:
+        """Measure the idle cluster, the memory of the backlog, and then `cases` in the order of `CASES`."""
+        client = self._client
+        client.set_limit("io-threads", SLOTS_PER_NODE)
+        client.set_limit("max-backlog-s", NO_BACKPRESSURE_S)
+        for queue in (BULK, BULKY, QueueId("probe")):  # start the threads, and let the nodes learn the run times
+            client.submit_many(queue.handler, [()] * (NODES * SLOTS_PER_NODE)).wait(INDEXED_WITHIN_S)
+        self._probe("idle")
+        client.pause("handler:bulk")
+        self._fill_and_measure_memory()
+        if "paused" in cases:
+            self._probe("paused")
+        for case, (subject, value) in LIMITS.items():
+            if case in cases:
+                client.set_limit(subject, value)
+                with self._resumed("bulk"):
+                    self._probe(case)
+                client.clear_limit(subject)
+        if "large_arguments" in cases:
+            client.pause("handler:bulky")
+            tasks = round(FULL_SPEED_PER_S * (self._plan.settle_s + self._plan.seconds + 1))
+            self._fill(tasks, task_record(BULKY, 0, "", bytes(LARGE_BYTES)))
+            with self._resumed("bulky"):
+                self._probe("large_arguments")
+        with self._resumed("bulk"):
+            if "flood" in cases:
+                self._probe("flood")
+            if "small_tenant" in cases:
+                self._probe("small_tenant", "bulk")
+            if "node_killed" in cases:
+                self._probe_during_kill()
+
+    @contextmanager
+    def _resumed(self, handler: str) -> Iterator[None]:
+        self._client.resume(f"handler:{handler}")
+        yield
+        self._client.pause(f"handler:{handler}")
+
+    def _fill(self, tasks: int, record: bytes) -> None:
+        for start in range(0, tasks, FILL_TASKS):
+            fill(self._kafka, self._running.prefix, self._client.reserve(min(FILL_TASKS, tasks - start)), record)
+
+    def _backlog(self) -> int:
+        return sum(lane.tasks for lane in self._client.lanes()[0].backlog)
+
+    def _fill_and_measure_memory(self) -> None:
+        """Write the backlog in two steps. The first one fills the body cache, and the second one is measured."""
+        tasks, first = self._plan.tasks, self._plan.tasks // 4
+        nodes = [psutil.Process(int(node["pid"])) for node in self._running.nodes]
+        resident = []
+        for step, total in ((first, first), (tasks - first, tasks)):
+            self._fill(step, task_record(BULK))
+            deadline = time.monotonic() + INDEXED_WITHIN_S
+            while (indexed := self._backlog()) < total:
+                if time.monotonic() > deadline:
+                    raise RuntimeError(f"only {indexed} of {total} tasks were indexed within {INDEXED_WITHIN_S:g} s")
+                time.sleep(LOOK_EVERY_S)
+            time.sleep(self._plan.settle_s)
+            resident.append(sum(node.memory_info().rss for node in nodes))
+        counters = [view.counters for view in self._client.nodes()]
+        self._values["rss_bytes_per_task"].append((resident[1] - resident[0]) / (tasks - first))
+        self._values["index_bytes_per_task"].append(sum(one["index_bytes"] for one in counters) / tasks)
+        self._values["cached_bytes"].append(sum(one["cached_bytes"] for one in counters))
+        self._values["rss_bytes"].append(resident[1])
+
+    def _probe(self, case: str, handler: str = "probe", client: Client | None = None) -> None:
+        """Record the start delay of probes, and the rate at which the backlog ran meanwhile."""
+        client, file = client or self._client, self._directory / case
+        submitter = client.options(tenant="small")
+        time.sleep(self._plan.settle_s)
+        executed, began = _executed(client), time.monotonic()
+        sent = open_loop(
+            lambda _due: submitter.submit(handler, time.monotonic_ns(), str(file)),
+            per_s=PROBES_PER_S,
+            seconds=self._plan.seconds,
+            threads=THREADS,
+        )
+        if sent.failed:
+            raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
+        waits_s = started_waits(file, sent.count)
+        time.sleep(TASK_S + LOOK_EVERY_S)  # until the last probe is counted as executed
+        others = max(0, _executed(client) - executed - sent.count)
+        self._values[f"backlog_per_s_{case}"].append(others / (time.monotonic() - began))
+        for percent in (50, 99):
+            self._values[f"start_p{percent}_ms_{case}"].append(percentile(waits_s, percent) * 1000)
+
+    def _probe_during_kill(self) -> None:
+        """Kill a follower a quarter of the way through the probes, which are submitted to the other nodes."""
+        views = self._client.nodes()
+        victim = next(view for view in views if not view.is_leader)
+        kill = threading.Timer(self._plan.settle_s + self._plan.seconds / 4, self._running.cluster.kill, [victim.name])
+        with Client(",".join(view.api for view in views if view is not victim)) as survivors:
+            kill.start()
+            try:
+                self._probe("node_killed", client=survivors)
+            finally:
+                kill.cancel()
+                kill.join()
+
+
+def _executed(client: Client) -> int:
+    return max(view.executed for view in client.nodes())
+
+
+def measure(kafka: str, directory: Path, plan: Plan, cases: Collection[str], values: Values) -> None:
+    environment = {"QUORATE_CACHE_MB": str(CACHE_MB)}
+    with running_cluster(directory / "cluster", HANDLERS, kafka, nodes=NODES, environment=environment) as running:
+        Experiment(running, kafka, directory, plan, values).run(cases)
+
+
+def figures_of(values: Values, why: str) -> dict[str, Any]:
+    """Return all figures. `why` explains those that were not measured."""
+    figures = {}
+    for case in ("idle", *CASES):
+        p50, p99, rate = f"start_p50_ms_{case}", f"start_p99_ms_{case}", f"backlog_per_s_{case}"
+        figures[p50] = figure(values[p50], "ms", why=why)
+        figures[p99] = figure(values[p99], "ms", TASK_S * 1000 if case in FLOODS else None, at_most=True, why=why)
+        if case in BLOCKED:
+            ratios = [own / idle for own, idle in zip(values[p99], values["start_p99_ms_idle"], strict=False)]
+            figures[f"start_p99_to_idle_{case}"] = figure(ratios, "", 2.0, at_most=True, why=why)
+        if case != "idle":
+            figures[rate] = figure(values[rate], "1/s", why=why)
+    targets = {"rss_bytes_per_task": 8, "index_bytes_per_task": 8, "cached_bytes": None, "rss_bytes": None}
+    return figures | {name: figure(values[name], "B", most, at_most=True, why=why) for name, most in targets.items()}
+
+
+def main() -> None:
+    parser = bench_options(__doc__)
+    parser.add_argument("--tasks", type=int, default=FULL.tasks, help="size of the backlog (default: %(default)s)")
+    parser.add_argument("--runs", type=int, default=FULL.runs, help="number of runs, each on a new cluster")
+    parser.add_argument(
+        "--only", nargs="*", choices=CASES, default=CASES, help="cases to run; none measures only memory"
+    )
+    options = parser.parse_args()
+    plan, values = replace(QUICK if options.quick else FULL, tasks=options.tasks, runs=options.runs), Values(list)
+    least = round(FULL_SPEED_PER_S * len(CASES) * (plan.settle_s + plan.seconds))
+    if plan.tasks < least:
+        parser.error(f"--tasks must be at least {least}, or the backlog could run out before the last case")
+    with disk_and_broker(options.directory) as (directory, kafka, why):
+        for run in range(0 if why else plan.runs):
+            measure(kafka, directory / str(run), plan, options.only, values)
+    tell("fairness", plan.runs, figures_of(values, why or "not selected by --only"), as_json=options.json)
+
+
+if __name__ == "__main__":
+    main()

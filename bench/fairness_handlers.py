@@ -1,0 +1,19 @@
+"""The tasks of `bench.fairness`: three handlers that do the same work, so that none is favored for being short."""
+
+import time
+
+from bench.work import note_start
+from quorate.executor import handler
+
+TASK_S = 0.5
+
+
+def _sleep(submitted_ns: int = 0, file: str = "", padding: bytes = b"") -> None:
+    """Record the start in `file`, if there is one, and sleep."""
+    if file:
+        note_start(submitted_ns, file)
+    time.sleep(TASK_S)
+
+
+for _name in ("bulk", "bulky", "probe"):
+    handler(name=_name, lane="io-long")(_sleep)
