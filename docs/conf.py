@@ -66,6 +66,7 @@ navigation = {
             "/CONTRIBUTING",
             "develop/architecture",
             "develop/life-of-a-task",
+            "develop/dispatch",
             "develop/scheduling",
             "develop/consensus",
             "develop/regions",
