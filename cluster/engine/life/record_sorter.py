@@ -61,11 +61,12 @@ class RecordSorter:
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | Arrived]:
         """Return the events for a batch. `claims` has the ledger's entries for its keys."""
         keys = decode_keys(records.keys)
-        is_usual = not (claims or self._unwanted()) and self._rules().is_plain(records.place.queue.handler)
-        columns = decode_columns(records.values) if is_usual and records.offsets[0] >= records.suspect_below else None
-        if keys is not None and columns is not None and (terms := self._terms.terms_of(columns.handlers)):
+        is_usual = not claims and records.offsets[0] >= records.suspect_below
+        columns = decode_columns(records.values) if is_usual else None
+        if keys is not None and columns is not None and self._are_wanted(records, keys, columns):
+            terms = self._terms.terms_of(columns.handlers)
             plain = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
-            if records.must_claim or plain == {False}:
+            if terms and (records.must_claim or plain == {False}):
                 return [Arrived(records=_to_claim(records, keys, columns, terms))]
             if plain == {True} and self._claimed.isdisjoint(keys):
                 return [_delivered(records, keys, columns)]
@@ -74,6 +75,15 @@ class RecordSorter:
     def discard(self, records: RawRecords, outcome: str) -> list[Event | Arrived]:
         """Return the events that mark these tasks with an outcome without running them."""
         return self._one_by_one(records, {}, Drop(outcome=outcome))
+
+    def _are_wanted(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
+        """Return whether none of these tasks is purged or being cancelled."""
+        queue, rules, unwanted = records.place.queue, self._rules(), self._unwanted()
+        if unwanted and any(key in unwanted for key in keys):
+            return False
+        return rules.is_plain(queue.handler) or not rules.is_purged(
+            queue.handler, queue.lane, min(columns.submitted_ms)
+        )
 
     def _one_by_one(self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None) -> list[Event | Arrived]:
         place, events = records.place, list[Event | Arrived]()
@@ -100,8 +110,9 @@ class RecordSorter:
             may_skip_claim = is_first_run and not (records.must_claim or is_suspect or key in claims)
             if key in self._claimed or (way is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # A previous owner may have died of a first run, which leaves no claim.
-                claimed.append(record._replace(deaths=1) if is_first_run and is_suspect else record)
+                # A previous owner may have died of a first run, which leaves no claim unless its tenant is limited.
+                is_limited = bool(place.queue.tenant) and envelope.handler in rules.tenants
+                claimed.append(record._replace(deaths=1) if is_first_run and is_suspect and not is_limited else record)
                 continue
             if way is not None or key in unwanted:
                 ways[key] = way or Drop()
