@@ -59,11 +59,7 @@ class Withdrawing:
 
     def _in_hand(self, keys: Iterable[int]) -> Mapping[int, bool]:
         states = {key: self.life.core.state(key) for key in keys}
-        return {
-            key: state is State.RUNNING
-            for key, state in states.items()
-            if state is not None and state is not State.HELD
-        }
+        return {key: state is State.RUNNING for key, state in states.items() if state is not None}
 
     def _tell(self) -> None:
         session = self.life.session

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from quorate.cluster.values.queues import QueueId
 from quorate.cluster.values.records import RecordPlace
 from quorate.consensus import Decision, operations
 from quorate.consensus.operations import Operation
@@ -71,7 +72,7 @@ class Faults:
             return
         self._assignments += 1
         life = self.world.kafka.partitions[number].owner = self.chance.choice(members)
-        place = RecordPlace("cpu-short", "normal", "t", number, self._assignments)
+        place = RecordPlace(QueueId("h"), "t", number, self._assignments)
 
         def told() -> None:
             if self.world.kafka.partitions[number].owner is life and not life.is_stopping:

@@ -3,14 +3,39 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Container, Iterable, Mapping
 
+from quorate.cluster.engine.life.events import Adopted, Arrived, Event
+from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
+from quorate.cluster.values.records import RecordPlace
 from quorate.consensus import Outcome
 from quorate.executor import Guarantee
 
 
 class Broken(Exception):
     """A law does not hold."""
+
+
+class Deliveries:
+    """Checks that a lifecycle core completes or gives back each delivered record exactly once.
+
+    With `allows_repeats`, a mutant that completes a record too early is left for the other checks to find.
+    """
+
+    def __init__(self, *, allows_repeats: bool = False) -> None:
+        self._keys: dict[tuple[RecordPlace, int], int] = {}  # of the records that the core has
+        self._allows_repeats = allows_repeats
+
+    def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
+        if isinstance(event, Arrived | Adopted):
+            self._keys |= {(record.place, record.offset): record.task.key for record in event.records}
+        for each in instructions:
+            if isinstance(each, Complete | GiveBack):
+                for offset in each.offsets:
+                    if self._keys.pop((each.place, offset), None) is None and not self._allows_repeats:
+                        raise Broken(f"offset {offset} was completed or given back a second time")
+        if forgotten := [offset for (_, offset), key in self._keys.items() if key not in core]:
+            raise Broken(f"offsets {forgotten} were neither completed nor given back")
 
 
 class Witness:

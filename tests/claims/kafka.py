@@ -1,7 +1,7 @@
-"""Kafka as far as it matters here: partitions, a group, commits, and the topics where records wait for their hour.
+"""A model of Kafka: partitions, committed offsets and the delay tiers.
 
-A member that the group has expelled cannot commit until it has joined again. One that is in the group may commit any partition, also one
-that it no longer owns: so does the real one, and who completes what is the consumer's own duty.
+A node that was expelled cannot commit until it has joined again. Any other node can commit any partition, including one
+that it no longer owns, so the node itself must decide which offsets it may complete.
 """
 
 from __future__ import annotations
@@ -17,13 +17,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stored:
-    """`is_marked`: claimed before, and held."""
+    """A task record."""
 
     key: int
     after: int = 0
     uncounted: int = 0
     deaths: int = 0
-    is_marked: bool = False
 
 
 def uncounted_of(record: Record) -> int:
@@ -45,7 +44,7 @@ class Partition:
 class Kafka:
     def __init__(self, partitions: int) -> None:
         self.partitions = [Partition() for _ in range(partitions)]
-        self.waiting = 0  # records in the topics of delays and of what is parked
+        self.waiting = 0  # records on the delay tiers
         self.dead: list[int] = []
         self.results: list[int] = []
 

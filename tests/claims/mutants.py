@@ -155,8 +155,12 @@ def _release_what_ran(
         self.release(task)
 
 
-def _copy_unmarked(self: Steps, task: ClaimedTask, why: str) -> None:
+def _complete_unfinished(self: Steps, task: ClaimedTask) -> None:
     _finish(self, task, is_final=False)
+
+
+def _forget_doubles(self: Surroundings, task: ClaimedTask, origin: object) -> None:
+    task.doubles = [record for record in task.doubles if origin not in (None, record.place.origin)]
 
 
 def _claims_of_closed_sessions(self: Surroundings, session: int) -> None:
@@ -217,7 +221,8 @@ MUTANTS: dict[str, Mutant] = {
     "runners-outlive-the-lease": _mutant(Runners, "lease_ends", _run_on_without_a_word),
     "lost-runs-again": _mutant(Steps, "store_retry", _same_attempt_again),
     "lost-is-released": _mutant(Steps, "store_retry", _release_what_ran),
-    "in-doubt-without-a-copy": _mutant(Steps, "park", _copy_unmarked),
+    "completed-instead-of-given-back": _mutant(Steps, "drop", _complete_unfinished),
+    "revoked-doubles-are-forgotten": _mutant(Surroundings, "_give_back_doubles", _forget_doubles),
     "claims-of-closed-sessions": _mutant(Surroundings, "session_opened", _claims_of_closed_sessions),
 }
 OF_CANCELLATIONS: dict[str, Mutant] = {

@@ -29,11 +29,11 @@ from quorate.cluster.engine.life.instructions import (
     Execute,
     ExecuteUnclaimed,
     Fail,
+    GiveBack,
     Instruction,
     Release,
     Run,
     Stop,
-    StoreCopy,
     StoreDead,
     StoreResults,
     StoreRetry,
@@ -42,6 +42,7 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, operations
 from quorate.consensus.operations import Operation
 from tests.claims.cancelling import Withdrawing
+from tests.claims.judges import Deliveries
 from tests.claims.kafka import Stored, uncounted_of
 from tests.claims.ledger import NoLife, SessionClosed
 from tests.claims.reader import Reader
@@ -58,6 +59,7 @@ class Life:
     def __init__(self, world: World, name: str) -> None:
         self.world, self.name = world, name
         self.core = TaskLife()
+        self.deliveries = Deliveries(allows_repeats=world.is_mutant)
         self.proposer = world.ledger.new_life()
         self.session = 0
         self.lease_until = 0.0
@@ -78,7 +80,9 @@ class Life:
         if not self.is_alive:
             return
         self.world.trace(f"{self} hears {event}")
-        for instruction in self.core.handle(event, self.world.now):
+        instructions = self.core.handle(event, self.world.now)
+        self.deliveries.check(event, instructions, self.core)
+        for instruction in instructions:
             self.world.trace(f"{self}   wants {instruction}")
             self.carry_out(instruction)
         if not self.world.is_mutant:
@@ -134,17 +138,8 @@ class Life:
                 self.store(key, lambda: self.world.kafka.dead.append(key))
             case StoreRetry():
                 self.store(instruction.key, self.retry_of(instruction))
-            case StoreCopy(key=key):
-                record = self.core.record(key)
-                assert record is not None
-                copy = Stored(
-                    key=key,
-                    after=record.after,
-                    uncounted=uncounted_of(record),
-                    deaths=record.deaths * record.is_suspect,
-                    is_marked=True,
-                )
-                self.store(key, lambda: self.world.put_later(copy, self.world.chance.uniform(5, 60)))
+            case GiveBack(place=place, offsets=offsets):
+                self.reader.give_back(place, list(offsets))
             case Complete(place=place, offsets=offsets):
                 self.reader.complete(place, list(offsets))
             case _:

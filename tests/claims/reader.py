@@ -1,20 +1,34 @@
-"""The consumer of one simulated node: it reads what it is assigned, completes what it was told, and commits now and then."""
+"""The partitions of one simulated node: it dispatches their records in order, holds those of busy keys, and commits.
+
+This is a small model of `cluster/engine/dispatch`, which has its own simulation in `tests/dispatch`. The real
+`RecordSorter` decides which records are claimed.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record, needs_claim
+from quorate.cluster.engine.life.claimed_task import Ended, Record
 from quorate.cluster.engine.life.events import Adopted, Arrived, Endings, Revoked
 from quorate.cluster.engine.life.fast_path_events import Ending
+from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.retry_record import NODE_DEATHS
+from quorate.cluster.engine.life.terms import HandlerTerms
+from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
-from quorate.cluster.values.records import RecordPlace
-from quorate.executor import Task
+from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.consensus import ClaimState
+from quorate.executor import CheckTerms, Guarantee, Handler, Task
 from tests.claims.kafka import Stored
 
 if TYPE_CHECKING:
     from tests.claims.node import Life
+
+CHECKS = {Guarantee.EXACTLY_ONCE: CheckTerms()}
+TERMS = HandlerTerms({one.value: Handler(name=one.value, guarantee=one, check=CHECKS.get(one)) for one in Guarantee})
+REPLICA_LAGS = 0.4  # how often the local replica does not know of a key yet when one of its records is first read
 
 
 @dataclass(eq=False, slots=True)
@@ -22,70 +36,103 @@ class Assignment:
     place: RecordPlace
     window: OffsetWindow
     position: int
-    claim_below: int  # what a former owner may have begun
+    suspect_below: int  # a previous owner may have started the records below this offset
+    waiting: list[int] = field(default_factory=list)  # offsets that are held or were given back
 
 
 class Reader:
     def __init__(self, life: Life) -> None:
         self.life, self.world = life, life.world
+        self.sorter = RecordSorter(TERMS, life.core.keys(), frozenset, lambda: NO_RULES)
         self.assignments: dict[int, Assignment] = {}
         self.former: list[Assignment] = []  # for a mutant only
 
     def assigned(self, number: int, place: RecordPlace) -> None:
         partition = self.world.kafka.partitions[number]
         position = partition.committed
-        claim_below = min(position + self.world.plan.window, len(partition.records))
-        self.assignments[number] = Assignment(place, OffsetWindow(), position, claim_below)
+        suspect_below = min(position + self.world.plan.window, len(partition.records))
+        self.assignments[number] = Assignment(place, OffsetWindow(), position, suspect_below)
         self.fetch(place)
 
     def revoked(self, number: int) -> None:
         assignment = self.assignments.pop(number, None)
         if assignment is not None:
             self.former.append(assignment)
-            self.life.hear(Revoked(place=assignment.place))
+            self.life.hear(Revoked(origin=assignment.place.origin))
 
     def fetch(self, place: RecordPlace) -> None:
-        assignment = self.assignments.get(place.partition)
-        if assignment is None or assignment.place != place or self.life.is_stopping:
+        world, assignment = self.world, self._current(place)
+        if assignment is None or self.life.is_stopping:
             return
-        self.world.act(lambda: self.fetch(place), self.world.now + self.world.chance.uniform(0.1, 1.0), life=self.life)
-        log = self.world.kafka.partitions[place.partition].records
-        for stored in log[assignment.position : assignment.position + self.world.chance.randint(1, 4)]:
+        world.act(lambda: self.fetch(place), world.now + world.chance.uniform(0.1, 1.0), life=self.life)
+        log = world.kafka.partitions[place.partition].records
+        for offset in sorted(assignment.waiting):
+            if not self.life.core.is_isolating:
+                assignment.waiting.remove(offset)
+                self.admit(assignment, log[offset], offset)
+        for stored in log[assignment.position : assignment.position + world.chance.randint(1, 4)]:
             if self.life.core.is_isolating:
                 return
             offset = assignment.position
             assignment.position += 1
             assignment.window.deliver([offset])
-            self.read(assignment, stored, offset)
+            if not world.plan.poison and world.chance.random() < REPLICA_LAGS:
+                self.read(assignment, stored, offset, True)
+            else:
+                self.admit(assignment, stored, offset)
 
-    def read(self, assignment: Assignment, stored: Stored, offset: int) -> None:
-        world, key = self.world, stored.key
-        terms = world.terms[key]
-        task = Task(key, key, 0, "h", b"", "", 2)
-        is_claimed = needs_claim(
-            terms, after=stored.after, is_taken_over=offset < assignment.claim_below, is_marked=stored.is_marked
+    def admit(self, assignment: Assignment, stored: Stored, offset: int) -> None:
+        machine = self.world.ledger.machine
+        claim = machine.claims.get(stored.key)
+        if stored.key in machine.executed:
+            assignment.window.complete([offset])
+        elif claim is not None and (
+            claim.state is ClaimState.IN_DOUBT
+            or (claim.standing() and claim.session != self.life.session and machine.sessions.open(claim.session))
+        ):
+            self.world.witness.checks["held records"] += 1
+            assignment.waiting.append(offset)
+        else:
+            self.read(assignment, stored, offset, False)
+
+    def read(self, assignment: Assignment, stored: Stored, offset: int, is_lagging: bool) -> None:
+        key, place, machine = stored.key, assignment.place, self.world.ledger.machine
+        terms, uncounted = self.world.terms[key], b"%d" % stored.uncounted
+        options = {NODE_DEATHS: stored.deaths} if stored.deaths else {}
+        value = encode_envelope(
+            Envelope(handler=terms.guarantee.value, arguments=b"", after=stored.after, options=options)
         )
-        is_first_run = not needs_claim(terms, after=stored.after, is_taken_over=False, is_marked=stored.is_marked)
-        deaths = 1 if is_claimed and is_first_run else stored.deaths
-        record = Record(task, stored.after, assignment.place, offset, terms, b"%d" % stored.uncounted, deaths)
-        executed = {key} if key in world.ledger.machine.executed and world.chance.random() < 0.7 else set()
-        if is_claimed or key in self.life.core or executed or key in world.ledger.machine.executed:
-            self.life.hear(Arrived(records=[record], executed=executed))
-        elif key in self.life.withdrawing.state.unwanted:
-            self.life.hear(Adopted(records=[record]))
+        records = RawRecords(
+            place, [encode_key(key)], [value], [offset], key in machine.executed, assignment.suspect_below
+        )
+        claim = None if is_lagging else machine.claims.get(key)
+        [event] = self.sorter.events(records, {} if claim is None else {key: claim})
+        if isinstance(event, Arrived):
+            self.life.hear(Arrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
+            return
+        task = Task(key, key, 0, terms.guarantee.value, b"")
+        self.life.hear(Adopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
+        if key in self.life.withdrawing.state.unwanted:
             self.life.hear(Endings(endings=[Ended(key, Ending.CANCELLED)]))
         else:
-            self.life.hear(Adopted(records=[record]))
             self.life.runners.offer(task._replace(attempt=1), 0)
 
     def complete(self, place: RecordPlace, offsets: list[int]) -> None:
-        assignment = self.assignments.get(place.partition)
-        if assignment is not None and assignment.place == place:
+        if (assignment := self._current(place)) is not None:
             assignment.window.complete(offsets)
         elif self.world.completes_for_others:
             for former in self.former:
                 if former.place == place:
                     former.window.complete(offsets)
+
+    def give_back(self, place: RecordPlace, offsets: list[int]) -> None:
+        self.world.witness.checks["records given back"] += len(offsets)
+        if (assignment := self._current(place)) is not None:
+            assignment.waiting += offsets
+
+    def _current(self, place: RecordPlace) -> Assignment | None:
+        assignment = self.assignments.get(place.partition)
+        return assignment if assignment is not None and assignment.place == place else None
 
     def committing(self) -> None:
         self.world.act(self.committing, self.world.now + self.world.chance.uniform(0.2, 3), life=self.life)

@@ -38,6 +38,8 @@ MUST_BE_MET = {  # histories that never come there prove nothing about it
     "fail or release own",
     "fail or release not own",
     "in doubt",
+    "held records",
+    "records given back",
     "live claimed runs",
 }
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record, State, Terms, needs_claim
+from quorate.cluster.engine.life.claimed_task import Ended, Record, State, Terms
 from quorate.cluster.engine.life.events import (
     Adopted,
     Arrived,
@@ -40,11 +40,11 @@ from quorate.cluster.engine.life.instructions import (
     Execute,
     ExecuteUnclaimed,
     Fail,
+    GiveBack,
     Instruction,
     Release,
     Run,
     Stop,
-    StoreCopy,
     StoreDead,
     StoreResults,
     StoreRetry,
@@ -52,15 +52,16 @@ from quorate.cluster.engine.life.instructions import (
 from quorate.cluster.engine.life.isolation import EXCLUSIVE_S
 from quorate.cluster.engine.life.run_rules import SUSPECTED
 from quorate.cluster.engine.life.task_life import Stray, TaskLife
-from quorate.cluster.engine.life.timers import HELD_OF_A_PARTITION_MAX
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.records import RecordPlace, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
+from tests.claims.judges import Deliveries
 
 pytestmark = pytest.mark.unit
 
-PLACE = RecordPlace("cpu-short", "normal", "t", 0, 1)
-LATER = RecordPlace("cpu-short", "normal", "t", 0, 2)
+PLACE = RecordPlace(QueueId("h"), "t", 0, 1)
+LATER = RecordPlace(QueueId("h"), "t", 0, 2)
 ONCE = Terms(guarantee=Guarantee.EXACTLY_ONCE)
 LEAST = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
 MOST = Terms(guarantee=Guarantee.AT_MOST_ONCE)
@@ -93,7 +94,7 @@ class Flow:
     """A core, with the time of the story."""
 
     def __init__(self, *records: Record) -> None:
-        self.core = TaskLife()
+        self.core, self.deliveries = TaskLife(), Deliveries()
         self.now = 100.0
         self.hear(SessionOpened(session=SESSION))
         if records:
@@ -104,6 +105,7 @@ class Flow:
         for event in events:
             out = self.core.handle(event, self.now)  # type: ignore[arg-type]
             self.core.check_invariants()
+            self.deliveries.check(event, out, self.core)  # type: ignore[arg-type]
         return out
 
     def tick(self) -> list[Instruction]:
@@ -118,6 +120,7 @@ def execute(outcome: str = "done", attempt: int = 1) -> list[Instruction]:
 
 
 DONE_OFFSET: list[Instruction] = [Complete(place=PLACE, offsets=[10])]
+GIVEN_BACK: list[Instruction] = [GiveBack(place=PLACE, offsets=[10])]
 NEW = Executed(keys=[1], answers=[ExecuteAnswer.NEW])
 
 
@@ -180,7 +183,7 @@ def test_a_check_that_only_observes_waits_until_effects_have_settled() -> None:
     assert flow.tick() == [Check(tasks=[task(2)])]
 
 
-def test_a_check_that_never_can_tell_ends_in_doubt_and_parked() -> None:
+def test_a_check_that_never_can_tell_ends_in_doubt_and_is_given_back() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.RECOVER, 2))
     out: list[Instruction] = [Check(tasks=[task(2)])]
@@ -193,8 +196,7 @@ def test_a_check_that_never_can_tell_ends_in_doubt_and_parked() -> None:
     assert out == [Doubt(key=1, why="no mail box")]
     assert 10 < asked < 25
     assert 700.0 <= flow.now < 800.0
-    assert flow.hear(DoubtAnswered(keys=[1], doubted={1})) == [StoreCopy(key=1, why="in doubt: no mail box")]
-    assert flow.hear(Kept(keys=[1])) == DONE_OFFSET
+    assert flow.hear(DoubtAnswered(keys=[1], doubted={1})) == GIVEN_BACK
 
 
 def test_a_failure_is_its_retry_record_then_fail_then_the_offset() -> None:
@@ -222,21 +224,20 @@ def test_a_lost_run_costs_no_attempt_and_does_not_run_again_under_its_number() -
     ]
 
 
-def test_what_never_began_is_released_and_claimed_again() -> None:
+@pytest.mark.parametrize("ending", [Ending.RETURNED, Ending.MISSING])
+@pytest.mark.parametrize("terms", [ONCE, MOST])
+def test_a_task_that_never_started_is_released_and_then_given_back(terms: Terms, ending: Ending) -> None:
+    flow = Flow(record(terms=terms))
+    flow.hear(claimed(ClaimKind.GO))
+    assert flow.hear(ended(ending)) == [Release(pairs=[(1, 1)])]
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
+
+
+def test_a_cancelled_task_that_never_started_is_claimed_again_and_marked() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO))
-    assert flow.hear(ended(Ending.RETURNED)) == [Release(pairs=[(1, 1)])]
+    flow.hear(claimed(ClaimKind.GO), Unwanted(keys={1}), ended(Ending.RETURNED))
     assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
-
-
-def test_what_never_began_because_its_handler_is_missing_is_released_and_parked() -> None:
-    flow = Flow(record(terms=MOST))
-    flow.hear(claimed(ClaimKind.GO))
-    assert flow.hear(ended(Ending.MISSING)) == [Release(pairs=[(1, 1)])]
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [
-        StoreCopy(key=1, why="it cannot run here now", released=1)
-    ]
-    assert flow.hear(Kept(keys=[1])) == [Complete(place=PLACE, offsets=[10])]
+    assert flow.hear(claimed(ClaimKind.GO, 2)) == execute("cancelled", 2)
 
 
 def test_a_cancelled_run_is_marked_cancelled() -> None:
@@ -331,6 +332,7 @@ def test_what_an_operator_let_run_again_runs_without_a_check(guarantee: Guarante
 def test_the_word_of_an_operator_covers_one_run() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.RESOLVED, 2), ended(Ending.RETURNED), ReleaseAnswered(keys=[1], owns=[False]))
+    flow.hear(Arrived(records=[record()]))
     assert flow.hear(claimed(ClaimKind.RECOVER, 3)) == [Check(tasks=[task(3)])]
 
 
@@ -352,12 +354,18 @@ def test_a_task_runs_again_after_one_node_death_and_becomes_a_suspect_after_two(
     assert (retry.deaths, retry.is_counted) == (2, False)
 
 
-def test_attempts_that_were_released_and_parked_are_not_node_deaths() -> None:
-    flow = Flow(record(terms=LEAST))
-    flow.hear(claimed(ClaimKind.GO, 3), ended(Ending.MISSING))
-    [copy] = flow.hear(ReleaseAnswered(keys=[1], owns=[True]))
-    after_one_death = Flow(record(terms=LEAST)._replace(released=copy.released))
+def test_attempts_that_were_released_are_not_node_deaths() -> None:
+    after_one_death = Flow(record(terms=LEAST)._replace(released=3))
     assert after_one_death.hear(claimed(ClaimKind.RECOVER, 5)) == [run(5)]
+
+
+def test_a_run_that_lost_its_session_and_its_partition_is_not_counted_as_a_node_death() -> None:
+    flow = Flow(record(terms=LEAST))
+    flow.hear(claimed(ClaimKind.GO), Revoked(origin=PLACE.origin), SessionOpened(session=6))
+    assert flow.hear(ended(Ending.CANCELLED)) == [Claim(pairs=[(1, 0)])]
+    [retry] = flow.hear(claimed(ClaimKind.RECOVER, 2, session=6))
+    assert isinstance(retry, StoreRetry)
+    assert (retry.deaths, retry.is_counted) == (0, False)
 
 
 @pytest.mark.parametrize("ending", [Ending.MISSING, Ending.RETURNED])
@@ -382,7 +390,7 @@ def test_a_suspect_is_not_blamed_for_a_claim_of_an_earlier_record_or_for_a_sessi
         return [StoreRetry(key=1, attempt=attempt, after_s=0.0, is_counted=False, error=SUSPECTED, deaths=2)]
 
     assert Flow(suspect()).hear(claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
-    assert Flow(suspect()).hear(Revoked(place=PLACE), claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
+    assert Flow(suspect()).hear(Revoked(origin=PLACE.origin), claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
     flow = Flow(suspect())
     flow.hear(claimed(ClaimKind.GO, 4), SessionOpened(session=SESSION + 1), ended(Ending.CANCELLED))
     assert flow.hear(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == unchanged(5)
@@ -410,45 +418,21 @@ def test_a_waiting_suspect_can_be_cancelled_or_left_to_the_next_owner() -> None:
     flow = Flow(suspect(1), suspect(2), suspect(3))
     assert flow.hear(Unwanted(keys={2})) == [Claim(pairs=[(2, 3)])]
     assert flow.hear(claimed(ClaimKind.GO, 4, key=2)) == [Execute(pairs=[(2, 4)], outcome="cancelled")]
-    assert flow.hear(Revoked(place=PLACE)) == []
+    assert flow.hear(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[3])]
     assert 3 not in flow.core
 
 
-def test_a_held_key_is_asked_for_ever_more_seldom_and_parked_after_a_minute() -> None:
-    flow = Flow(record())
-    waits = []
-    out: list[Instruction] = []
-    while not out:
-        out = flow.hear(claimed(ClaimKind.HELD, session=9))
-        if not out:
-            before = flow.now
-            assert flow.tick() == [Claim(pairs=[(1, 0)])]
-            waits.append(flow.now - before)
-    assert waits == [1, 2, 4, 8, 16, 30]
-    assert out == [StoreCopy(key=1, why="held")]
-    assert flow.hear(Kept(keys=[1])) == DONE_OFFSET
-
-
-def test_many_held_keys_of_a_partition_are_parked_at_once() -> None:
-    flow = Flow()
-    keys = range(1, HELD_OF_A_PARTITION_MAX + 3)
-    flow.hear(Arrived(records=[record(key, offset=key) for key in keys]))
-    held = [ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=9)] * len(keys)
-    out = flow.hear(Claimed(keys=list(keys), answers=held))
-    assert out == [StoreCopy(key=key, why="held") for key in keys[-2:]]
-
-
-def test_a_key_in_doubt_is_parked_at_once() -> None:
-    held = [ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=9)]
-    out = Flow(record()).hear(Claimed(keys=[1], answers=held, doubted={1}))
-    assert out == [StoreCopy(key=1, why="in doubt")]
+@pytest.mark.parametrize(("session", "doubted"), [(9, set()), (9, {1}), (SESSION, {1})])
+def test_a_key_that_is_held_elsewhere_or_in_doubt_is_given_back(session: int, doubted: set[int]) -> None:
+    held = [ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=session)]
+    assert Flow(record()).hear(Claimed(keys=[1], answers=held, doubted=doubted)) == GIVEN_BACK
 
 
 def test_a_key_held_by_this_very_session_is_an_answer_that_was_lost_and_released() -> None:
     flow = Flow(record())
     assert flow.hear(claimed(ClaimKind.HELD, 3)) == [Release(pairs=[(1, 3)])]
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
-    flow.hear(Revoked(place=PLACE))
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
+    flow.hear(Arrived(records=[record()]), Revoked(origin=PLACE.origin))
     assert flow.hear(claimed(ClaimKind.HELD, 4)) == [Release(pairs=[(1, 4)])]
 
 
@@ -491,10 +475,11 @@ def test_one_disturbed_task_of_a_batch_leaves_the_others_their_way() -> None:
     flow = Flow(*(record(key, offset=10 + key) for key in (1, 2, 3, 4)))
     go = ClaimAnswer(kind=ClaimKind.GO, attempt=1, session=SESSION)
     held = ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=SESSION - 1)
-    [runs] = flow.hear(Claimed(keys=[1, 2, 3, 4], answers=[go, held, go, go]))
+    given_back, runs = flow.hear(Claimed(keys=[1, 2, 3, 4], answers=[go, held, go, go]))
+    assert given_back == GiveBack(place=PLACE, offsets=[12])
     assert isinstance(runs, Run)
     assert [each.key for each in runs.tasks] == [1, 3, 4]
-    assert [flow.core.state(key) for key in (1, 2)] == [State.RUNNING, State.HELD]
+    assert [flow.core.state(key) for key in (1, 2)] == [State.RUNNING, None]
     assert flow.hear(ended(Ending.LOST)) == [
         StoreRetry(key=1, attempt=1, after_s=0.0, is_counted=False, error="why", rule="")
     ]
@@ -504,7 +489,7 @@ def test_one_disturbed_task_of_a_batch_leaves_the_others_their_way() -> None:
         Complete(place=PLACE, offsets=[14]),
         Claim(pairs=[(3, 0)]),  # the ledger says what becomes of it
     ]
-    assert set(flow.core.keys()) == {1, 2, 3}
+    assert set(flow.core.keys()) == {1, 3}
 
 
 def test_a_closed_session_stops_what_it_claimed_and_the_next_recovers_it() -> None:
@@ -551,26 +536,27 @@ def test_when_the_lease_is_about_to_end_claimed_runs_are_stopped_and_none_begins
     ]
 
 
-def test_of_a_revoked_partition_what_waits_is_left_and_what_runs_goes_on() -> None:
-    flow = Flow(record(), record(2, offset=11))
-    flow.hear(claimed(ClaimKind.GO), claimed(ClaimKind.HELD, key=2, session=9))
-    assert flow.hear(Revoked(place=PLACE)) == []
-    assert 2 not in flow.core
+def test_a_revocation_gives_back_further_records_of_its_origin_and_lets_the_run_go_on() -> None:
+    loan = PLACE._replace(source=Source.LOAN)  # with the same number as the assignment
+    flow = Flow(record(), record(offset=11), record(offset=12, place=loan))
+    flow.hear(claimed(ClaimKind.GO))
+    assert flow.hear(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[11])]
     assert flow.hear(Succeeded(keys=[1])) == execute()
+    assert flow.hear(NEW) == [*DONE_OFFSET, Complete(place=loan, offsets=[12])]
 
 
 def test_a_claim_answered_after_the_revocation_is_released_and_left() -> None:
     flow = Flow(record())
-    flow.hear(Revoked(place=PLACE))
+    flow.hear(Revoked(origin=PLACE.origin))
     assert flow.hear(claimed(ClaimKind.GO)) == [Release(pairs=[(1, 1)])]
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == []
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
     assert len(flow.core) == 0
 
 
 def test_a_record_that_comes_again_with_a_new_assignment_outlives_the_old_one() -> None:
     flow = Flow(record())
-    flow.hear(Revoked(place=PLACE), Arrived(records=[record(place=LATER)]), claimed(ClaimKind.GO))
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
+    flow.hear(Revoked(origin=PLACE.origin), Arrived(records=[record(place=LATER)]), claimed(ClaimKind.GO))
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [*GIVEN_BACK, Claim(pairs=[(1, 0)])]
     flow.hear(claimed(ClaimKind.GO, 2), Succeeded(keys=[1]))
     assert flow.hear(NEW) == [Complete(place=LATER, offsets=[10])]
 
@@ -603,7 +589,7 @@ def test_what_runs_without_a_claim_is_claimed_when_its_partition_is_revoked() ->
 def test_a_run_without_a_claim_leaves_its_failure_to_who_has_the_key_by_now() -> None:
     flow = Flow()
     flow.hear(Adopted(records=[record(terms=LEAST)], is_revoked=True), claimed(ClaimKind.HELD, session=9))
-    assert flow.hear(ended(Ending.FAILED, 2.0)) == []
+    assert flow.hear(ended(Ending.FAILED, 2.0)) == GIVEN_BACK
     assert len(flow.core) == 0
 
 
@@ -621,18 +607,12 @@ def test_a_node_that_stops_gives_back_what_has_not_begun_and_claims_nothing() ->
     flow.hear(claimed(ClaimKind.GO), Stopping())
     assert flow.hear(claimed(ClaimKind.GO, key=2)) == [Release(pairs=[(2, 1)])]
     assert flow.hear(ended(Ending.RETURNED)) == [Release(pairs=[(1, 1)])]
-    assert flow.hear(ReleaseAnswered(keys=[1, 2], owns=[True, True])) == []
-    assert flow.hear(Arrived(records=[record(3)])) == []
+    assert flow.hear(ReleaseAnswered(keys=[1, 2], owns=[True, True])) == [
+        *GIVEN_BACK,
+        GiveBack(place=PLACE, offsets=[11]),
+    ]
+    assert flow.hear(Arrived(records=[record(3)])) == GIVEN_BACK
     assert len(flow.core) == 0
-
-
-def test_which_records_are_claimed() -> None:
-    assert needs_claim(ONCE, after=0, is_taken_over=False)
-    assert needs_claim(MOST, after=0, is_taken_over=False)
-    assert not needs_claim(LEAST, after=0, is_taken_over=False)
-    assert needs_claim(LEAST, after=1, is_taken_over=False)
-    assert needs_claim(LEAST, after=0, is_taken_over=True)
-    assert needs_claim(LEAST, after=0, is_taken_over=False, is_marked=True)
 
 
 class Court:
@@ -648,7 +628,7 @@ class Court:
         self.attempt, self.session, self.after = 0, 1, 0
         self.is_recovered = self.may_run = False
         self.ran: set[int] = set()
-        self.settled = False
+        self.settled = self.is_given_back = False
 
     def play(self) -> None:
         self.hear(SessionOpened(session=1))
@@ -660,13 +640,16 @@ class Court:
                 self.hear(SessionOpened(session=self.session))
             elif self.chance.random() < 0.1:
                 self.hear(Lease(is_held=self.chance.random() < 0.7))
+            elif self.is_given_back:
+                self.settled = self.is_given_back = False
+                self.hear(Arrived(records=[record(terms=self.terms)]))
             elif self.under_way:
                 self.hear(self.answer(self.under_way.pop(self.chance.randrange(len(self.under_way)))))
             else:
                 self.hear(Tick())
             state = self.core.state(1)
             assert (state is None) == self.settled
-            waits = state in (State.HELD, State.SETTLING, None)
+            waits = state in (State.SETTLING, None)
             assert len(self.under_way) == (not waits), f"{state} with {self.under_way}"
 
     def hear(self, event: object) -> None:
@@ -674,7 +657,7 @@ class Court:
             self.last = event
         for instruction in self.core.handle(event, self.now):  # type: ignore[arg-type]
             self.judge(instruction)
-            if not isinstance(instruction, (Complete, Stop)):
+            if not isinstance(instruction, (Complete, GiveBack, Stop)):
                 self.under_way.append(instruction)
 
     def answer(self, instruction: Instruction) -> object:
@@ -697,7 +680,7 @@ class Court:
                 answer = self.chance.choice(tuple(Answer))
                 self.may_run = answer is Answer.NOT_DONE
                 return CheckAnswered(key=1, answer=answer)
-            case StoreRetry() | StoreDead() | StoreCopy() | StoreResults():
+            case StoreRetry() | StoreDead() | StoreResults():
                 return Kept(keys=[1])
             case Execute():
                 return Executed(keys=[1], answers=[self.chance.choice(tuple(ExecuteAnswer))])
@@ -730,7 +713,9 @@ class Court:
                 assert allowed[outcome]
             case Fail(pairs=[(1, attempt)]), Kept():
                 assert attempt == self.attempt
-            case Complete(), FailAnswered(owns=[True]) | Kept():
+            case GiveBack(), ReleaseAnswered() | DoubtAnswered() | Claimed(answers=[ClaimAnswer(kind=ClaimKind.HELD)]):
+                self.settled = self.is_given_back = True
+            case Complete(), FailAnswered(owns=[True]):
                 self.settled = True
             case Complete(), Executed(answers=[answer]):
                 assert answer is not ExecuteAnswer.OVERTAKEN
@@ -738,7 +723,7 @@ class Court:
             case Complete(), Claimed(answers=[answer]):
                 assert answer.kind in (ClaimKind.STALE, ClaimKind.EXECUTED)
                 self.settled = True
-            case ((Run() | Fail() | Complete()), _):
+            case ((Run() | Fail() | Complete() | GiveBack()), _):
                 raise AssertionError(f"{instruction} after {self.last}")
             case _:
                 pass

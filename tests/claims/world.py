@@ -19,7 +19,7 @@ from tests.claims.ledger import Ledger
 from tests.claims.node import Life
 from tests.claims.plan import FAULTS_S, Plan
 
-CALM_S = 4000.0  # more than a check may be unable to tell, and what is held may be parked
+CALM_S = 4000.0  # enough for a task to be in doubt and for an operator to resolve it
 CALM_SLOW_S = 0.5
 ACTS_MAX = 60_000
 NODES = "abc"

@@ -15,6 +15,7 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future, ProcessPoolExecutor
+from dataclasses import replace
 from functools import partial
 from multiprocessing import get_context
 from typing import Final
@@ -67,7 +68,7 @@ def _simulate(pool: ProcessPoolExecutor, wanted: Sequence[Cell]) -> dict[str, Re
     for cell, result in zip(wanted, found, strict=True):
         kept = before.get(cell.name)
         if kept is not None and kept.real is not None:
-            result = results.with_real(result, kept.real, kept.real_s)
+            result = replace(kept, simulated=result.simulated, simulated_s=result.simulated_s)
         fresh[cell.name] = result
     return fresh
 

@@ -49,7 +49,7 @@ AT: Final = {
         "after-retry",
         "recovery-asked",
         "after-dead",
-        "parked",
+        "given-back",
     },
 }
 EXACTLY, AT_LEAST, AT_MOST = Guarantee.EXACTLY_ONCE, Guarantee.AT_LEAST_ONCE, Guarantee.AT_MOST_ONCE

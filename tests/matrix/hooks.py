@@ -1,6 +1,6 @@
 """How a real node is stopped at a point: which function is about to be called, or has just returned, with the marked task in its hands.
 
-Nothing in the product knows of this: the launcher (`launcher.py`) wraps these functions before it starts the node, and `test_hooks.py` sees
+Nothing in the product knows of this: the launcher (`launcher.py`) wraps these functions before it starts the node, and `test_frame.py` sees
 to it that each of them still exists. Points within a handler or a check have no function here: those report themselves (`handlers.py`).
 """
 
@@ -43,7 +43,8 @@ class Hook:
     is_after: bool = False
 
 
-READ: Final = "quorate.cluster.node.flow.flow_thread:FlowThread.deliver"
+QUEUES: Final = "quorate.cluster.engine.dispatch.task_queues:TaskQueues"
+READ: Final = f"{QUEUES}._admit"  # called on the owner, and on a borrower too
 
 
 def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[Place]:
@@ -73,7 +74,7 @@ def _produced(marked: Marked, _producer: Any, records: Any, *_: Any, **__: Any) 
     return any(key == marked.record_key for _, key, _ in records)
 
 
-def _delivered(marked: Marked, flow: Any, records: Any) -> bool:
+def _delivered(marked: Marked, flow: Any, records: Any, _claims: Any) -> bool:
     return any(places_read(marked, flow, records))
 
 
@@ -111,34 +112,31 @@ def _stored(word: str) -> Concerns:
     return concerns
 
 
-def _moved(marked: Marked, _delayer: Any, move: Any) -> bool:
-    return "delay" not in move.topic.split(".") and _steps(marked, None, move.steps)
+def _due(marked: Marked, _flow: Any, due: Any) -> bool:
+    return any(waiting.step.key == marked.record_key for waiting in due)
 
 
-def _steps(marked: Marked, _flow: Any, steps: Any) -> bool:
-    return any(step.key == marked.record_key for step in steps)
+def _step(marked: Marked, _flow: Any, step: Any) -> bool:
+    return bool(step.key == marked.record_key)
 
 
 def _checked(marked: Marked, _rules: Any, task: Any, _word: Any) -> bool:
     return bool(task.key == marked.key)
 
 
-def _completed(marked: Marked, commits: Any, place: Any, offsets: Any) -> bool:
-    return any((commits.topic, place.partition, offset) in marked.places for offset in offsets)
+def _settled(marked: Marked, _queues: Any, place: Any, offsets: Any) -> bool:
+    return any((place.topic, place.partition, offset) in marked.places for offset in offsets)
 
 
-def _committed(marked: Marked, commits: Any, *_: Any, **__: Any) -> bool:
-    for topic, partition, offset in marked.places:
-        assignment = commits._assignments.get(partition)
-        if topic == commits.topic and assignment is not None and (assignment.window.committed or 0) > offset:
-            return True
-    return False
+def _committed(marked: Marked, saved: Any, committed: int, _metadata: str) -> bool:
+    return any(place[:2] == saved._partition and committed > place[2] for place in tuple(marked.places))
 
 
 PRODUCE = "quorate.cluster.kafka.writing.producer:TaskProducer.produce_many"
 STORE = "quorate.cluster.kafka.writing.producer:TaskProducer.send"
 ANSWER = "quorate.cluster.engine.life.ledger_calls:LedgerCalls._event"
-COMPLETE = "quorate.cluster.kafka.commits:Commits.complete"
+CONFIRM = "quorate.cluster.kafka.consuming.saving:SavedProgress.confirm"
+DELAYS = "quorate.cluster.engine.delay.delay_flow:DelayFlow"
 EXECUTE = "quorate.consensus.key_calls:KeyCalls.execute_future"
 CHECKED = "quorate.cluster.engine.life.run_rules:RunRules.checked"
 
@@ -146,7 +144,7 @@ HOOKS: Final = {
     "reserved": Hook(target="quorate.cluster.node.submitting.submits:Submits.reserve", concerns=_any, is_after=True),
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
-    "delivered": Hook(target=READ, concerns=_delivered),
+    "delivered": Hook(target="quorate.cluster.engine.life.record_sorter:RecordSorter.events", concerns=_delivered),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
     "after-claim": Hook(target=ANSWER, concerns=_answered(CallKind.CLAIM)),
     "before-run": Hook(target="quorate.executor.executor:Executor.offer", concerns=_offered),
@@ -154,21 +152,21 @@ HOOKS: Final = {
     "after-result": Hook(target=EXECUTE, concerns=_of_pairs),
     "mark-sent": Hook(target=EXECUTE, concerns=_of_pairs, is_after=True),
     "mark-committed": Hook(target=ANSWER, concerns=_answered(CallKind.EXECUTE, CallKind.EXECUTE_UNCLAIMED)),
-    "before-offset": Hook(target=COMPLETE, concerns=_completed),
-    "after-offset": Hook(target="quorate.cluster.kafka.commits:Commits.commit", concerns=_committed, is_after=True),
+    "before-offset": Hook(target=f"{QUEUES}.complete", concerns=_settled),
+    "after-offset": Hook(target=CONFIRM, concerns=_committed, is_after=True),
     "before-retry": Hook(target=STORE, concerns=_stored("delay")),
     "after-retry": Hook(target="quorate.consensus.key_calls:KeyCalls.fail_future", concerns=_of_pairs),
     "after-fail": Hook(target=ANSWER, concerns=_answered(CallKind.FAIL)),
-    "retry-due": Hook(target="quorate.cluster.node.delays.delayer:Delayer._send", concerns=_moved),
-    "retry-moved": Hook(target="quorate.cluster.engine.delay.delay_flow:DelayFlow.kept", concerns=_steps),
+    "retry-due": Hook(target=f"{DELAYS}._fire", concerns=_due),
+    "retry-moved": Hook(target=f"{DELAYS}._complete", concerns=_step),
     "check-answered": Hook(target=CHECKED, concerns=_checked),
     "recovery-claimed": Hook(target=ANSWER, concerns=_recovered),
     "recovery-answered": Hook(target=CHECKED, concerns=_checked),
     "before-dead": Hook(target=STORE, concerns=_stored("dead")),
     "after-dead": Hook(target=EXECUTE, concerns=_dead_mark),
     "before-doubt": Hook(target="quorate.consensus.key_calls:KeyCalls.doubt_future", concerns=_of_pairs),
-    "after-doubt": Hook(target=STORE, concerns=_stored("parked")),
-    "parked": Hook(target=COMPLETE, concerns=_completed),
+    "after-doubt": Hook(target=ANSWER, concerns=_answered(CallKind.DOUBT)),
+    "given-back": Hook(target=f"{QUEUES}.give_back", concerns=_settled, is_after=True),
 }
 REPORTED: Final = frozenset(
     {"begun", "in-effect", "after-effect", "check-asked", "recovery-asked"}

@@ -58,9 +58,9 @@ def _observe(marked: Marked) -> None:
     read = vars(owner)[name]
 
     @wraps(read)
-    def noted(flow: Any, records: Any) -> Any:
+    def noted(flow: Any, records: Any, **options: Any) -> Any:
         marked.places.update(places_read(marked, flow, records))
-        return read(flow, records)
+        return read(flow, records, **options)
 
     setattr(owner, name, noted)
 

@@ -1,7 +1,7 @@
 """The named points of the life of a task: each lies between two steps, and a blow may fall there.
 
 A point belongs to one *course* that a life can take: undisturbed, with a first attempt that fails, with a node that is lost on the way, and
-so on. How a simulated cluster is stopped there says `watch.py`, how a real process is says `hooks.py`.
+so on. How a simulated cluster is stopped there says `sites.py`, how a real process is says `hooks.py`.
 """
 
 from __future__ import annotations
@@ -60,9 +60,10 @@ CLAIM: Final = "consensus/ledger/claim.py"
 RULES: Final = "cluster/engine/life/run_rules.py"
 CALLS: Final = "cluster/engine/life/ledger_calls.py"
 MARKS: Final = "consensus/ledger/marks.py"
-OFFSETS: Final = "cluster/kafka/consuming/offset_window.py"
+OFFSETS: Final = "cluster/kafka/consuming/saving.py"
 DELAYS: Final = "cluster/engine/delay/delay_flow.py"
-PARKED: Final = "cluster/engine/parked/parked_copies.py"
+HELD: Final = "cluster/engine/dispatch/held.py"
+QUEUES: Final = "cluster/engine/dispatch/task_queues.py"
 
 NEVER_RETRIED: Final = "at-most-once tasks are never retried"
 NEVER_CHECKED: Final = "only exactly-once tasks are checked"
@@ -88,7 +89,7 @@ POINTS: Final = (
     _point("reserved", CLIENT, "a block of keys is reserved; nobody has a key of it", Course.PLAIN, Who.TAKER),
     _point("before-produce", CLIENT, "the task has a key; Kafka does not have the task", Course.PLAIN, Who.TAKER),
     _point("after-ack", CLIENT, "Kafka has the task; the client was not told", Course.PLAIN, Who.TAKER),
-    _point("delivered", SORTER, "a node has read the record; nothing is decided", Course.PLAIN),
+    _point("delivered", SORTER, "the record is dispatched; it is neither claimed nor started", Course.PLAIN),
     _point("before-claim", LIFE, "the task is to be claimed; the ledger was not asked", Course.PLAIN),
     _point("after-claim", CLAIM, "the claim is committed; its node has not heard so", Course.PLAIN),
     _point("before-run", RULES, "the claim is heard; no worker has the task", Course.PLAIN),
@@ -99,13 +100,13 @@ POINTS: Final = (
     _point("after-result", RULES, "Kafka has the result; the mark was not sent", Course.RESULT),
     _point("mark-sent", CALLS, "the mark is sent; no majority has it", Course.PLAIN),
     _point("mark-committed", MARKS, "the mark is committed; its node has not heard so", Course.PLAIN),
-    _point("before-offset", SORTER, "the mark is heard; the offset is open", Course.PLAIN),
+    _point("before-offset", QUEUES, "the mark is heard; the offset is open", Course.PLAIN),
     _point("after-offset", OFFSETS, "the offset is committed: all is over", Course.PLAIN),
     _retried("before-retry", RULES, "the attempt has failed; its retry is not stored"),
     _retried("after-retry", CLAIM, "the retry is stored; the ledger does not know of the failure"),
     _retried("after-fail", CLAIM, "the failure is committed; the offset is open"),
     _retried("retry-due", DELAYS, "the retry is due; it still stands on a delay tier", Who.DELAYER),
-    _retried("retry-moved", DELAYS, "the retry is in its lane; its tier's offset is open", Who.DELAYER),
+    _retried("retry-moved", DELAYS, "the retry was requeued or has run; its tier's offset is open", Who.DELAYER),
     _checked("check-asked", RULES, "the check of the second attempt is being asked", Course.RETRY, Who.WORKER),
     _checked("check-answered", RULES, "it said “not done”; the second attempt was not begun", Course.RETRY),
     _point("recovery-claimed", CLAIM, "another node has taken the claim over; it has not heard so", Course.RECOVERY),
@@ -114,7 +115,7 @@ POINTS: Final = (
     _point("before-dead", RULES, "the last attempt has failed; the dead record is not stored", Course.DEAD),
     _point("after-dead", RULES, "the dead record is stored; the mark was not sent", Course.DEAD),
     _checked("before-doubt", RULES, "the check could not tell for long; the ledger does not know", Course.DOUBT),
-    _checked("after-doubt", PARKED, "the key is in doubt; its record is not parked", Course.DOUBT),
-    _checked("parked", PARKED, "its record is parked; the offset is open", Course.DOUBT),
+    _checked("after-doubt", LIFE, "the key is in doubt; its node has not heard so", Course.DOUBT),
+    _checked("given-back", HELD, "its record is given back, to be held until the doubt is resolved", Course.DOUBT),
 )
 BY_NAME: Final = {point.name: point for point in POINTS}

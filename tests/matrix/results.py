@@ -18,12 +18,13 @@ SEEDS: Final = range(20)
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
     """`simulated`: every ending of all seeds, and the longest time to it. `real`: the endings of real processes, one a run, None if not
-    tried."""
+    tried. `is_outdated`: `real` was measured with an earlier design, and the cell has not been run since."""
 
     simulated: frozenset[Ending] = frozenset()
     simulated_s: float = 0.0
     real: Ending | None = None
     real_s: float = 0.0
+    is_outdated: bool = False
 
 
 Results = Mapping[str, Result]  # by the cell's name
@@ -46,7 +47,7 @@ def simulate(cell: Cell, seeds: Iterable[int] = SEEDS) -> Result:
 
 
 def with_real(result: Result, ending: Ending, settled_s: float) -> Result:
-    return replace(result, real=ending, real_s=settled_s)
+    return replace(result, real=ending, real_s=settled_s, is_outdated=False)
 
 
 def sensible() -> list[Cell]:
@@ -77,7 +78,7 @@ def _fields(result: Result) -> dict[str, Any]:
     }
     if result.real is not None:
         fields |= {"real": [result.real.effects, result.real.end.value], "real_s": round(result.real_s, 1)}
-    return fields
+    return fields | ({"outdated": True} if result.is_outdated else {})
 
 
 def _result(fields: Mapping[str, Any]) -> Result:
@@ -87,6 +88,7 @@ def _result(fields: Mapping[str, Any]) -> Result:
         simulated_s=fields["simulated_s"],
         real=None if real is None else _ending(real),
         real_s=fields.get("real_s", 0.0),
+        is_outdated=fields.get("outdated", False),
     )
 
 

@@ -15,6 +15,7 @@ from quorate.cluster.engine.life.instructions import (
     Doubt,
     Execute,
     ExecuteUnclaimed,
+    GiveBack,
     Run,
     StoreDead,
     StoreResults,
@@ -36,7 +37,7 @@ class Site(enum.Enum):
     EFFECT = "the effect happens"
     CHECKED = "a check is asked"
     COMMIT = "offsets are committed"
-    DELAYER = "a delayed record is moved to its lane"
+    DELAYER = "a delayed record is moved to the task topic"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,5 +103,5 @@ SITES: Final = {
     "after-dead": _hears(_kept(State.STORING_DEAD)),
     "before-doubt": _wants(Doubt),
     "after-doubt": _hears(_of(DoubtAnswered)),
-    "parked": _hears(_kept(State.STORING_COPY)),
+    "given-back": _wants(GiveBack, is_after=True),
 }

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from quorate.cluster.engine.tables.limit_commands import Verb, command, parse_change
 from quorate.cluster.engine.tables.limits import LimitsTable
-from quorate.cluster.engine.tables.operator_rules import OperatorRules, Verdict
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.consensus import Context
 
 pytestmark = pytest.mark.unit
@@ -75,7 +75,7 @@ def test_the_gate_drops_what_was_purged_parks_what_is_paused_and_runs_the_rest(
     )
     pause = last(asked, f"handler:{handler}", (Verb.PAUSE, Verb.RESUME))
     is_paused = pause is not None and pause[0] is Verb.PAUSE
-    naive = Verdict.DROP if purged else Verdict.PARK if is_paused else Verdict.RUN
-    assert gate.judge(handler, lane, submitted_ms) is naive
+    assert gate.is_purged(handler, lane, submitted_ms) == purged
+    assert (handler in gate.paused) == is_paused
     if gate.is_plain(handler):
-        assert naive is Verdict.RUN
+        assert not purged

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import pytest
@@ -11,18 +11,16 @@ from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import (
     Bury,
     Complete,
-    DeliverAgain,
     Delivered,
     Done,
     Drop,
     Ending,
-    Forward,
+    GiveBack,
     Mark,
     Marked,
     Overtaken,
     Ran,
     Run,
-    StoreCopy,
     Stored,
     StoreDead,
     StoreResults,
@@ -30,12 +28,13 @@ from quorate.cluster.engine.life.fast_path_events import (
     Way,
 )
 from quorate.cluster.values.envelope import Columns, Envelope, encode_envelope
+from quorate.cluster.values.queues import QueueId
 from quorate.cluster.values.records import RecordPlace
 from quorate.executor import Level, Task
 
 pytestmark = pytest.mark.unit
 
-PLACE = RecordPlace("cpu-short", "high", "t.cpu-short.high", 0, 1)
+PLACE = RecordPlace(QueueId("h", "k", priority="high"), "t.tasks", 0, 1)
 VALUE = encode_envelope(Envelope(handler="h", kind="k", arguments=b"a", submitted_ms=5))
 NO_WAYS: Mapping[int, Way] = {}
 
@@ -44,7 +43,6 @@ def delivered(
     keys: Sequence[int],
     first_offset: int = 0,
     *,
-    executed: Set[int] = frozenset(),
     ways: Mapping[int, Way] = NO_WAYS,
     place: RecordPlace = PLACE,
     value: bytes = VALUE,
@@ -56,7 +54,6 @@ def delivered(
         offsets=range(first_offset, first_offset + count),
         values=[value] * count,
         columns=Columns(["h"] * count, ["k"] * count, [b"a"] * count, [5] * count),
-        executed=executed,
         ways=ways,
     )
 
@@ -106,11 +103,6 @@ def test_results_are_stored_before_the_marks_and_each_mark_waits_for_its_own() -
     assert flow.handle(Stored(keys=[7])) == []
 
 
-def test_an_executed_key_completes_without_running() -> None:
-    flow = FastPath()
-    assert flow.handle(delivered([6, 7], 3, executed={7})) == [complete(4), Run(tasks=[task(6)])]
-
-
 def test_records_of_several_partitions_complete_each_at_its_own() -> None:
     flow, other = FastPath(), PLACE._replace(partition=1)
     flow.handle(delivered([1, 2], 10))
@@ -137,7 +129,7 @@ def test_two_records_of_one_key_in_one_batch_run_once() -> None:
 
 def test_what_can_never_run_is_stored_dead_before_it_is_marked() -> None:
     flow = FastPath()
-    dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", topic=PLACE.topic)
+    dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", queue=PLACE.queue)
     assert flow.handle(delivered([7], ways={7: Bury(reason="no check")})) == [dead]
     assert flow.handle(Stored(keys=[7])) == [Mark(keys=[7], outcome="dead")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
@@ -155,30 +147,32 @@ def test_what_is_given_up_goes_with_all_its_records_and_is_not_known_here_any_mo
     assert flow.handle(Marked(keys=[7])) == []
 
 
-def test_what_runs_of_a_place_is_told_and_nothing_of_another() -> None:
+def test_the_keys_of_an_origin_include_those_that_wait_for_their_mark() -> None:
     flow = FastPath()
     flow.handle(delivered([1, 2, 3]))
     flow.handle(delivered([4], place=PLACE._replace(assignment=2)))
     flow.handle(Done(keys=[2]))
-    assert flow.running_of(PLACE) == [1, 3]
+    assert flow.keys_from(PLACE.origin) == [1, 3, 2]
 
 
-def test_a_key_becomes_final_while_its_mark_is_on_the_way_and_not_by_a_copy() -> None:
+def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
     flow = FastPath()
-    flow.handle(delivered([1, 2, 3, 4], ways={4: Forward(topic="t", value=b"")}))
+    flow.handle(delivered([1, 2, 3, 4], ways={4: Drop()}))
     flow.handle(Done(keys=[2]))
     flow.handle(Done(keys=[3], results=[b"r"]))
-    assert [flow.is_becoming_final(key) for key in (1, 2, 3, 4, 5)] == [False, True, True, False, False]
+    assert [flow.is_becoming_final(key) for key in (1, 2, 3, 4, 5)] == [False, True, True, True, False]
     flow.add_double(2, (PLACE, 9, VALUE))
     assert flow.handle(Marked(keys=[2])) == [complete(1), complete(9)]
 
 
 @pytest.mark.parametrize("ending", [Ending.RETURNED, Ending.LOST])
-def test_a_task_that_was_returned_or_whose_answer_was_lost_runs_again_uncounted(ending: Ending) -> None:
+def test_a_task_that_was_returned_or_lost_is_given_back_once_with_its_further_records(ending: Ending) -> None:
     flow = FastPath()
-    flow.handle(delivered([7]))
-    for _ in range(5):
-        assert flow.handle(Ran(key=7, ending=ending)) == [Run(tasks=[task(7)])]
+    flow.handle(delivered([7, 7]))
+    assert flow.handle(Ran(key=7, ending=ending)) == [GiveBack(place=PLACE, offsets=[offset]) for offset in (0, 1)]
+    assert (len(flow), flow.held_bytes) == (0, 0)
+    assert flow.handle(Ran(key=7, ending=ending)) == []
+    assert flow.handle(delivered([7])) == [Run(tasks=[task(7)])]
 
 
 def test_a_second_answer_for_an_ended_run_changes_nothing() -> None:
@@ -196,40 +190,6 @@ def test_a_record_that_is_no_task_goes_to_dead_and_its_offset_completes_with_it(
     assert flow.handle(event) == [StoreDead(key=None, raw_key=b"k", value=b"?", reason="no task", complete=complete(4))]
 
 
-def test_a_parked_record_completes_unmarked_once_its_copy_is_acknowledged() -> None:
-    flow = FastPath()
-    away = Forward(topic="t.parked", value=b"copy")
-    assert flow.handle(delivered([7, 8], ways={7: away})) == [
-        StoreCopy(key=7, topic="t.parked", value=b"copy"),
-        Run(tasks=[task(8)]),
-    ]
-    assert not flow.is_running(7)
-    assert flow.handle(Stored(keys=[7])) == [complete(0)]
-    assert flow.held_bytes == len(VALUE)
-
-
-def test_a_copy_that_comes_back_before_its_acknowledgement_is_no_double_of_what_was_sent_away() -> None:
-    flow = FastPath()
-    away = Forward(topic="t.cpu-long.low", value=VALUE, partition=3)
-    flow.handle(delivered([7], ways={7: away}))
-    assert flow.handle(delivered([7], 5)) == []
-    again = DeliverAgain(key=7, value=VALUE, place=PLACE, offset=5)
-    assert flow.handle(Stored(keys=[7])) == [complete(0), again]
-    assert (len(flow), flow.held_bytes) == (0, 0)
-    assert flow.handle(delivered([7], 5)) == [Run(tasks=[task(7)])]
-
-
-def test_a_retry_that_comes_while_its_first_record_is_sent_away_stays_the_retry() -> None:
-    """Its node died before the offset of the first record was committed, so both are read, where their handler is missing or paused."""
-    flow = FastPath()
-    retry = encode_envelope(Envelope(handler="h", kind="k", arguments=b"a", after=1, submitted_ms=5))
-    away = {7: Forward(topic="t.parked", value=b"parked")}
-    flow.handle(delivered([7], ways=away))
-    flow.handle(delivered([7], 5, ways=away, value=retry))
-    assert flow.handle(Stored(keys=[7]))[1:] == [DeliverAgain(key=7, value=retry, place=PLACE, offset=5)]
-    assert flow.held_bytes == 0
-
-
 def test_a_purged_record_is_marked_cancelled_before_it_completes() -> None:
     flow = FastPath()
     assert flow.handle(delivered([7], ways={7: Drop()})) == [Mark(keys=[7], outcome="cancelled")]
@@ -241,19 +201,3 @@ def test_a_cancelled_run_is_marked_so() -> None:
     flow.handle(delivered([7]))
     assert flow.handle(Ran(key=7, ending=Ending.CANCELLED)) == [Mark(keys=[7], outcome="cancelled")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
-
-
-def test_a_returned_task_hears_what_operators_have_said_meanwhile() -> None:
-    flow = FastPath()
-    flow.handle(delivered([7, 8]))
-    away = Forward(topic="t.parked", value=b"copy")
-    assert flow.handle(Ran(key=7, ending=Ending.RETURNED, way=away)) == [
-        StoreCopy(key=7, topic="t.parked", value=b"copy")
-    ]
-    assert flow.handle(Ran(key=8, ending=Ending.RETURNED, way=Drop())) == [Mark(keys=[8], outcome="cancelled")]
-    assert flow.handle(Stored(keys=[7])) == [complete(0)]
-
-
-def test_what_operators_say_of_an_executed_key_does_not_matter() -> None:
-    flow = FastPath()
-    assert flow.handle(delivered([7], executed={7}, ways={7: Drop()})) == [complete(0)]

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.life.retry_record import ATTEMPTS_KEPT_MAX, MORE_BYTES_MAX, Retrying, answered_of, deaths_of
+from quorate.cluster.engine.life.retry_record import (
+    ATTEMPTS_KEPT_MAX,
+    MORE_BYTES_MAX,
+    Retrying,
+    answered_of,
+    deaths_of,
+    with_tenant,
+)
 from quorate.cluster.values.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
 from quorate.cluster.values.delayed_record import Delayed, decode_delayed, encode_delayed
-from quorate.cluster.values.envelope import RECORD_BYTES_MAX, Envelope, decode_envelope, encode_envelope
+from quorate.cluster.values.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.errors import RecordError
 from quorate.executor import Fault, Handler, Outcome, Retry, Status
 from quorate.executor.retries import fault_of
@@ -161,3 +168,9 @@ def test_a_suspect_keeps_its_node_deaths_until_a_run_ends_in_another_way() -> No
     suspect = decode_envelope(decode_delayed(forward.value).value)
     assert deaths_of(suspect.options) == 2
     assert deaths_of(again(desk, suspect, "ValueError", 3)[2].options) == 0
+
+
+def test_a_retry_keeps_the_tenant_of_its_queue() -> None:
+    value = encode_envelope(Envelope(handler="h", arguments=b""))
+    assert with_tenant(value, "") == value
+    assert again(retrying(Retry()), decode_envelope(with_tenant(value, "acme")), "x", 1)[2].options[TENANT] == "acme"

@@ -19,14 +19,14 @@ from quorate.cluster.engine.life.events import Arrived
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Delivered, Run
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.envelope import TRACE, Envelope, decode_envelope, encode_envelope, encode_key
+from quorate.cluster.values.envelope import TRACE, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.refusals import encode_new_task
 from quorate.cluster.values.task import NewTask
 from quorate.executor import Guarantee, Handler, Task, encode_arguments
 from quorate.executor.remote_workers.wire import run_message
 from quorate.executor.worker_process.call_here import run_here
 from quorate.testing import in_memory
-from tests.unit.cluster.test_record_sorter import PLACE, World
+from tests.unit.cluster.test_record_sorter import World
 
 pytestmark = pytest.mark.unit
 
@@ -73,14 +73,12 @@ def test_options_beside_it_keep_theirs() -> None:
 
 
 def test_among_records_without_one_each_run_has_its_own() -> None:
-    """And those without are still looked at together."""
     records = [record(), record(trace=SOUND), record(), record(trace="no trace")]
-    events = World().arrivals.events(PLACE, [encode_key(key) for key in (6, 7, 8, 9)], records, range(4))
+    events = World().events(*enumerate(records, 6))
     flow = FastPath()
     runs = [run for event in events if isinstance(event, Delivered) for run in flow.handle(event)]
     assert [[(task.key, task.trace) for task in run.tasks] for run in runs if isinstance(run, Run)] == [
-        [(6, ""), (8, "")],
-        [(7, SOUND), (9, "")],
+        [(6, ""), (7, SOUND), (8, ""), (9, "")]
     ]
 
 
@@ -88,7 +86,7 @@ def test_a_claimed_task_has_it_too() -> None:
     world = World()
     world.handlers["pay"] = Handler(name="pay", guarantee=Guarantee.AT_MOST_ONCE)
     pay = encode_envelope(Envelope(handler="pay", arguments=b"a", options={TRACE: SOUND}))
-    events = world.arrivals.events(PLACE, [encode_key(7), encode_key(8)], [pay, record(trace=SOUND)], range(2))
+    events = world.events((7, pay), (8, record(trace=SOUND)))
     delivered, arrived = events
     assert isinstance(delivered, Delivered)
     assert isinstance(arrived, Arrived)
