@@ -25,7 +25,7 @@ from quorate.cluster.engine.dispatch.instructions import (
 )
 from quorate.cluster.engine.dispatch.task_queues import TaskQueues
 from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
-from quorate.cluster.engine.life.fast_path_events import Complete
+from quorate.cluster.engine.life.fast_path_events import Complete, GiveBack
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
@@ -220,6 +220,9 @@ class FlowThread:
         tasks = self._tasks
         for instruction in instructions:
             match instruction:
+                case Deliver(records=records) if tasks.life.is_isolating:
+                    # These were chosen or asked for before the suspect arrived, and must not run beside it.
+                    tasks.settled.append(GiveBack(place=records.place, offsets=records.offsets))
                 case Deliver(records=records, claims=claims):
                     self._queues.counters["delivered"] += len(records.offsets)
                     self._has_tenants |= bool(records.place.queue.tenant)
