@@ -28,7 +28,7 @@ class NobodyThere(Unavailable):
 
 
 class Exhausted(QuorateError):
-    """A submit was rejected because the lane's backlog is over its limit (backpressure).
+    """A submit was rejected because its handler's backlog is over its limit (backpressure).
 
     Wait for `retry_after_s` and submit again, with the same key if you chose one.
 

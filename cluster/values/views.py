@@ -791,7 +791,7 @@ class DoubtView:
     """A task in doubt: its check could not determine whether its effect happened.
 
     `handler`, `kind`, `arguments`, `submitted_ms` and `attempts` are set only with `with_tasks=True`, and only if the
-    task's record is in the parked topic.
+    task's record is found in Kafka in time.
 
     Attributes:
         key: The task's key.
