@@ -42,7 +42,7 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
     gate, asked = directory / "gate", directory / "asked"
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
-        client.set_limit("loop-tasks", claims)
+        client.set_limit("loop-tasks", 2 * claims)  # some slots are reserved for short tasks
         client.submit_many("gated", [(str(directory), str(directory / "warm"))] * WARM_TASKS).wait(DONE_WITHIN_S)
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)

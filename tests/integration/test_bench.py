@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import grpc
 import pytest
 
-from bench import failover, flood_charts, lanes, latency, ledger
+from bench import balance, failover, fairness, flood_charts, lanes, latency, ledger
 from bench.big_ledger import big_ledger, put_on_disk
 from bench.node_group import NodeGroup
 from bench.peers.grpc_calls import Calls
@@ -95,6 +96,25 @@ def test_a_flood_on_a_node_is_judged_and_drawn(kafka: str, tmp_path: Path) -> No
     assert sum(run.samples[-1].processes.values()) >= 1
     said = flood_charts.draw_flood(run, "sleep", tmp_path)
     assert said == flood_charts.NOT_INSTALLED or (tmp_path / "flood-waits-sleep.svg").exists()
+
+
+@pytest.mark.slow
+def test_probes_start_beside_the_backlog_in_every_fairness_case(kafka: str, tmp_path: Path) -> None:
+    plan, values = fairness.Plan(runs=1, tasks=20_000, seconds=0.3, settle_s=0.1), latency.Values(list)
+    fairness.measure(kafka, tmp_path, plan, fairness.CASES, values)
+    figures = fairness.figures_of(values, "")
+    assert [name for name, figure in figures.items() if figure["median"] is None] == []
+    assert figures["backlog_per_s_paused"]["median"] == 0
+    assert figures["index_bytes_per_task"]["median"] > 0
+
+
+@pytest.mark.slow
+def test_both_balance_workloads_finish(kafka: str, tmp_path: Path) -> None:
+    plan, values = balance.Plan(runs=1, tasks_per_worker=2, task_s=0.1, probing_s=0.3), latency.Values(list)
+    balance.measure_batch(partial(balance.quorate, kafka), tmp_path / "batch", plan, values)
+    balance.measure_waits(partial(balance.quorate, kafka), tmp_path / "waits", plan, values)
+    assert values["total_to_shared_queue"][0] >= 1
+    assert values["longest_wait_ms"][0] >= values["wait_p50_ms"][0] > 0
 
 
 @pytest.mark.slow
