@@ -64,17 +64,18 @@ def fill_lane(running: Running, kafka: str, tasks: int, *, handler: str = HANDLE
 def _follow(client: Client, tasks: int, processes: list[psutil.Process]) -> Drained:
     first: tuple[float, int, float] | None = None
     seen, seen_at = 0, time.monotonic()
+    start = seen_at, 0, processor_s(processes)  # used if a tiny backlog is finished between two polls
     while seen < tasks:
         (view,) = client.nodes()
         now = time.monotonic()
         if view.executed > seen:
             seen, seen_at = view.executed, now
-            first = first or (now, seen, processor_s(processes))
+            if first is None and seen < tasks:
+                first = now, seen, processor_s(processes)
         elif now - seen_at > STANDS_STILL_S:
             raise RuntimeError(f"no task ran for {STANDS_STILL_S:g} s; {tasks - seen} were left")
         time.sleep(LOOK_EVERY_S)
-    assert first is not None
-    at, before, cpu_s = first
+    at, before, cpu_s = first or start
     return Drained(
         tasks_per_s=(seen - before) / (seen_at - at),
         cpu_us_per_task=(processor_s(processes) - cpu_s) * 1e6 / (seen - before),

@@ -6,27 +6,25 @@ from pathlib import Path
 
 import pytest
 
+from bench import submit
+from bench.ceiling import ceiling_tasks_per_s
+from bench.drain import Queue, drain
+
 pytestmark = pytest.mark.integration
 
 
 def test_a_node_drains_a_queue_that_was_filled_before(kafka: str, tmp_path: Path) -> None:
-    from bench.drain import Queue, drain
-
     drained = drain(kafka, tmp_path / "one", Queue(nodes=1, workers=2, tasks=20_000))
     assert drained.tasks_per_s > 0
     assert drained.cpu_us_per_task > 0
 
 
 def test_the_bare_loop_runs_every_record_once(kafka: str) -> None:
-    from bench.ceiling import ceiling_tasks_per_s
-
     assert ceiling_tasks_per_s(kafka, 20_000) > 0
 
 
 @pytest.mark.slow
 def test_submits_are_counted_through_the_api_and_in_the_own_process(kafka: str, tmp_path: Path) -> None:
-    from bench import submit
-
     size = submit.Size(rounds=1, many=submit.EMBEDDED_TASKS, ones=5)
     measured = submit.measure(kafka, tmp_path, size)
     assert min(measured.api_per_s, measured.api_running_per_s, measured.embedded_per_s) > 0

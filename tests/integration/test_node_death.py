@@ -1,4 +1,4 @@
-"""A node that dies is followed at once: its last will closes its session, its consumers leave their groups, its claims are taken over."""
+"""When a node's process dies, its session is closed immediately and other nodes take over its claims."""
 
 from __future__ import annotations
 
@@ -6,20 +6,19 @@ from pathlib import Path
 
 import pytest
 
+from bench.takeover import take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
 
 pytestmark = pytest.mark.integration
 
-BEFORE_ANY_CLOCK_S = 5.0  # Kafka gives up a silent member after 6 s, the ledger a silent session after 11 s
+BEFORE_ANY_CLOCK_S = 5.0  # the ledger closes a silent session after 11 s
 
 
 def test_claims_of_a_killed_node_are_taken_over_before_any_clock_could_say_that_it_is_dead(
     kafka: str, tmp_path: Path, topic_prefix: str
 ) -> None:
-    from bench.takeover import take_over
-
     found = take_over(kafka, tmp_path / "takeover", claims=200, prefix=topic_prefix)
     assert found.claims == found.checked == 200
     assert found.starts_s < BEFORE_ANY_CLOCK_S
