@@ -6,8 +6,10 @@ replaced: `_LibraryNode` overrides those methods and asks `Decisions` instead. d
 
 from __future__ import annotations
 
+import _socket
 import hashlib
 import logging
+import socket
 import threading
 from collections.abc import Callable, Iterable, MutableMapping
 from pathlib import Path
@@ -23,6 +25,7 @@ from quorate.consensus.storage.journal import Journal
 from quorate.consensus.transport.links import Links
 
 logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # its tracebacks; our errors are sentences
+socket.inet_ntop = _socket.inet_ntop  # importing pysyncobj replaces it with a version that works only on Windows
 PINNED = {  # private names are overridden below: files that differ from these are refused
     "syncobj.py": "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4",
     "transport.py": "0c9d89f9c4781ec9772df8011d7975a1a4a1a5f541357e12eae85a813e92b50b",

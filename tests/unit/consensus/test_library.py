@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import threading
 from random import Random
 from typing import Any
@@ -17,6 +18,10 @@ from tests.simulation.network import Network, SimLinks
 from tests.unit.consensus.stored import new_disk, opened
 
 pytestmark = pytest.mark.unit
+
+
+def test_importing_the_library_leaves_the_socket_module_working() -> None:
+    assert socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])) == "127.0.0.1"
 
 
 def test_a_node_gets_its_own_journal_while_another_thread_builds_one() -> None:
