@@ -18,7 +18,8 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import DrainState, NodeView
 
 HANDLERS = ("bench.guarantee_handlers",)
-CLAIMS = 10_000
+CLAIMS = 1_000
+LOOP_TASKS = 1_024  # the highest limit that a node accepts
 LOOK_EVERY_S = 0.05
 HELD_WITHIN_S = 30.0
 STANDS_STILL_S = 3.0  # after this long without a new start, the node is full
@@ -42,7 +43,7 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
     gate, asked = directory / "gate", directory / "asked"
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
-        client.set_limit("loop-tasks", 2 * claims)  # some slots are reserved for short tasks
+        client.set_limit("loop-tasks", LOOP_TASKS)
         client.submit_many("gated", [(str(directory), str(directory / "warm"))] * WARM_TASKS).wait(DONE_WITHIN_S)
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
