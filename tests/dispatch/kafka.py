@@ -1,0 +1,257 @@
+"""Kafka and a node's clients: the task topic with commits, checkpoints and deletion, and one delay tier.
+
+Commits are not fenced. That of a former owner may arrive late, and move the committed offset in either direction.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING
+
+from quorate.cluster.engine.life.retry_record import to_be_claimed
+from quorate.cluster.values.checkpoint import Pointer, encode_checkpoint, find_checkpoint
+from quorate.cluster.values.delayed_record import decode_delayed
+from quorate.cluster.values.envelope import decode_envelope, decode_key
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.log_events import Closed, Fetched, Leaving, LogPartition, Opened, Progress, Reread, Scanned
+from quorate.cluster.values.log_record import RecordGroup, decode_logged, group_records, header_of, queue_of
+from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.topics import DEFAULT_LANE, dead_topic, tasks_topic
+
+if TYPE_CHECKING:
+    from tests.dispatch.node import Node
+    from tests.dispatch.world import World
+
+PREFIX = "sim"
+TOPIC = tasks_topic(PREFIX)
+Record = tuple[bytes, bytes]
+
+
+@dataclass(slots=True)
+class Partition:
+    """`first` is the first retained offset. `unfinished` and `last_offset` identify a record by its key and `after`."""
+
+    records: list[Record] = field(default_factory=list)
+    first: int = 0
+    committed: int = 0
+    pointer: Pointer | None = None
+    unfinished: dict[int, tuple[int, int]] = field(default_factory=dict)
+    last_offset: dict[tuple[int, int], int] = field(default_factory=dict)
+
+    def read(self, first: int, stop: int, bytes_max: int) -> tuple[list[RecordGroup], int]:
+        """Return the records of a range, and the offset at which reading stopped."""
+        rows, stop = [], min(stop, len(self.records))
+        for offset in range(max(first, self.first), stop):
+            if bytes_max <= 0:
+                stop = offset
+                break
+            rows.append((offset, *self.records[offset]))
+            bytes_max -= len(self.records[offset][1])
+        return group_records(TOPIC, *map(list, zip(*rows, strict=True))) if rows else [], stop
+
+
+class Kafka:
+    """`tier` has the retries that are waiting, by offset, and `latest_after` each key's latest stored attempt."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.partitions = [Partition() for _ in range(world.scenario.partitions)]
+        self.tier: dict[int, tuple[bytes, QueueId, bytes]] = {}
+        self.dead: set[int] = set()
+        self.latest_after: Counter[int] = Counter()
+        self.numbers = count(1)
+
+    def number_of(self, key: bytes) -> int:
+        return int(key.hex(), 16) % len(self.partitions)
+
+    def store(self, topic: str, key: bytes, value: bytes, number: int | None = None) -> None:
+        if topic == dead_topic(PREFIX):
+            self.dead.add(int(key.hex(), 16))
+        elif topic == TOPIC:
+            partition, after = self.partitions[self.number_of(key) if number is None else number], 0
+            with suppress(RecordError):
+                after = decode_envelope(decode_logged(topic, value)[1]).after
+            name, offset = (int(key.hex(), 16), after), len(partition.records)
+            partition.unfinished[offset], partition.last_offset[name] = name, offset
+            self.append(partition, key, value)
+        else:
+            _, priority, value = decode_delayed(value)
+            envelope, offset = decode_envelope(value), next(self.numbers)
+            self.latest_after[decode_key(key)] = max(self.latest_after[decode_key(key)], envelope.after)
+            self.tier[offset] = key, queue_of(envelope, priority, DEFAULT_LANE), value
+            self.offer_later(offset)
+
+    def append(self, partition: Partition, key: bytes, value: bytes) -> None:
+        partition.records.append((key, value))
+        for node in self._world.living():
+            node.scanner.poll_soon()
+
+    def offer_later(self, offset: int) -> None:
+        self._world.after(self._world.jitter(self._world.chance.choice((0.01, 0.8))), partial(self._offer, offset))
+
+    def _offer(self, offset: int) -> None:
+        key, queue, value = self.tier[offset]
+        number = self.number_of(key)
+        owner = next((node for node in self._world.living() if number in node.holdings.grants), None)
+        if owner is None:
+            self.offer_later(offset)
+            return
+        owner.delayer.offered.add(offset)
+        owner.flow.offer_due(RawRecords(RecordPlace(queue, "tier", number, 0, Source.TIER), [key], [value], [offset]))
+
+
+class Producer:
+    """An acknowledgement may be lost, so that the records are stored again."""
+
+    def __init__(self, world: World, node: Node) -> None:
+        self._world, self._node = world, node
+
+    def send(self, topic: str, records: Sequence[Record], answered: Callable[..., None], number: int | None) -> None:
+        world = self._world
+        world.step(self._node)
+
+        def arrive() -> None:
+            for key, value in records:
+                world.kafka.store(topic, key, value, number)
+            reason = "timed out" if world.chance.random() < 0.05 else None
+            answers = [(at, reason) for at in range(len(records))]
+            world.after(world.jitter(0.02), partial(answered, answers), self._node)
+
+        world.transmit(self._node, world.jitter(world.chance.choice((0.01, 0.01, 0.4))), arrive)
+
+
+class Delayer:
+    """`offered` has the offsets of the tier that the node's flow has not answered for."""
+
+    def __init__(self, world: World) -> None:
+        self._kafka = world.kafka
+        self.offered: set[int] = set()
+
+    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
+        for offset in offsets:
+            self.offered.remove(offset)
+            del self._kafka.tier[offset]
+
+    def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None:
+        for key, queue, value in map(self._kafka.tier.__getitem__, offsets):
+            self._kafka.store(TOPIC, key, header_of(queue) + (to_be_claimed(value) if was_dispatched else value))
+        self.complete(place, offsets)
+
+
+@dataclass(slots=True)
+class _Assignment:
+    """`offset` and `pointer` are what the scanner last committed."""
+
+    id: LogPartition
+    epoch: int
+    position: int
+    offset: int
+    pointer: Pointer | None
+    is_leaving: bool = False
+    is_released: bool = False
+
+
+class Scanner:
+    """Follows the contract of `log_events.py`."""
+
+    def __init__(self, world: World, node: Node) -> None:
+        self._world, self._node, self._partitions = world, node, world.kafka.partitions
+        self._owned: dict[int, _Assignment] = {}
+        self._is_polling = False
+
+    def released(self) -> list[int]:
+        return [number for number, each in self._owned.items() if each.is_released]
+
+    def assign(self, grants: Mapping[int, Grant]) -> None:
+        for number, each in list(self._owned.items()):
+            if number not in grants or grants[number].epoch != each.epoch:
+                del self._owned[number]
+                if not each.is_released:
+                    self._node.inbox.put(Closed(each.id))
+        for number, grant in grants.items():
+            each = self._owned.get(number) or self._open(number, grant)
+            if grant.is_leaving and not each.is_leaving:
+                each.is_leaving = True
+                self._node.inbox.put(Leaving(each.id))
+
+    def poll_soon(self) -> None:
+        if self._owned and not self._is_polling:
+            self._is_polling = True
+            self._world.after(self._world.jitter(0.01), self._poll, self._node)
+
+    def reread(self, request: Reread) -> None:
+        def answer() -> None:
+            self._world.invariants.checks["reread"] += 1
+            has_failed = self._world.chance.random() < self._world.loss
+            found = ([], request.first) if has_failed else self._partitions[request.partition].read(*request[3:])
+            self._node.inbox.put(Fetched(request, *found))
+
+        self._world.after(self._world.jitter(0.02), answer, self._node)
+
+    def save(self, progress: Progress) -> None:
+        world, each = self._world, self._owned.get(progress.partition.number)
+        world.invariants.reported(progress)
+        if each is None or each.id != progress.partition:
+            return
+        world.step(self._node)
+        if progress.checkpoint is not None and world.scenario.has_checkpoints:
+            partition, name = self._partitions[each.id.number], next(world.kafka.numbers)
+            first = len(partition.records)
+            for value in encode_checkpoint(progress.checkpoint, name):
+                world.kafka.append(partition, b"", value)
+            each.pointer = Pointer(name, progress.checkpoint.position, first, len(partition.records))
+        each.offset = progress.offset
+        self._commit(each, is_last=progress.is_last)
+
+    def commit_again(self) -> None:
+        """Repair what the late commit of a former owner has overwritten."""
+        for number, each in self._owned.items():
+            if not each.is_leaving and self._partitions[number].committed < each.offset:
+                self._commit(each, is_last=False)
+
+    def _commit(self, each: _Assignment, *, is_last: bool) -> None:
+        world, partition, state = self._world, self._partitions[each.id.number], (each.offset, each.pointer)
+
+        def arrive() -> None:
+            world.invariants.checks["late commit"] += not self._node.is_alive or self._owned.get(each.id.number) != each
+            partition.committed, partition.pointer = state
+            if world.chance.random() < 0.3:
+                partition.first = max(partition.first, partition.committed)
+            if is_last:
+                each.is_released = True
+                world.invariants.checks["handover"] += 1
+                self._node.inbox.put(Closed(each.id))
+                self._node.keep_soon()
+
+        is_late = not is_last and world.chance.random() < 0.1
+        world.transmit(self._node, world.jitter(2.0 if is_late else 0.01), arrive)
+
+    def _open(self, number: int, grant: Grant) -> _Assignment:
+        partition, checkpoint = self._partitions[number], None
+        start, pointer = max(partition.committed, partition.first), partition.pointer
+        if pointer is not None and pointer.position > start:
+            checkpoint = find_checkpoint(pointer, (value for _, value in partition.records[pointer.first :]), start)
+        if grant.epoch > 1 and start < len(partition.records):
+            self._world.invariants.checks["rescan" if checkpoint is None else "rescan from checkpoint"] += 1
+        name = LogPartition(TOPIC, number, next(self._world.kafka.numbers))
+        position = start if checkpoint is None else checkpoint.position
+        self._owned[number] = _Assignment(name, grant.epoch, position, start, pointer)
+        self._node.inbox.put(Opened(name, start, len(partition.records), checkpoint, grant.is_clean))
+        self.poll_soon()
+        return self._owned[number]
+
+    def _poll(self) -> None:
+        self._is_polling = False
+        for number, each in self._owned.items():
+            if not each.is_leaving and each.position < len(self._partitions[number].records):
+                stop = each.position + self._world.chance.choice((1, 5, 200))
+                groups, each.position = self._partitions[number].read(each.position, stop, 1 << 20)
+                self._node.inbox.put(Scanned(each.id, groups, each.position, self._world.wall_ms))
+                self.poll_soon()

@@ -1,0 +1,100 @@
+"""Deliberate faults in the dispatching code. Each removes one rule, and the simulation must notice."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from quorate.cluster.engine.dispatch import lender, upkeep
+from quorate.cluster.engine.dispatch.index import Index
+from quorate.cluster.engine.dispatch.instructions import Copy, Instruction
+from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.sweep import Sweep
+from quorate.cluster.engine.dispatch.task_queues import TaskQueues
+from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.values.checkpoint import Checkpoint
+from quorate.cluster.values.records import RawRecords
+from tests.dispatch import scenario
+from tests.dispatch.scenario import Scenario
+
+
+class Mutant(NamedTuple):
+    """`change` is an attribute and its replacement. `symptom` starts the message of the invariant that must fail."""
+
+    change: tuple[Any, str, Any]
+    symptom: str
+    scenario: Callable[[int], Scenario] = scenario.draw
+
+
+_visit, _events, _take, _checkpoint = Sweep.visit, RecordSorter.events, Index.take, Partition._checkpoint
+_admit = TaskQueues._admit
+
+
+def _without_faults(seed: int) -> Scenario:
+    return scenario.draw(2 * seed)
+
+
+def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
+    instructions = _visit(self, *arguments)
+    for each in instructions:
+        if isinstance(each, Copy):
+            self._index.remove(each.place, each.offsets)
+    return instructions
+
+
+def _ignore_claims(self: RecordSorter, records: RawRecords, claims: Any) -> Any:
+    return _events(self, records, {})
+
+
+def _suspect_only_the_head(self: Index, *arguments: Any) -> RawRecords | None:
+    records = _take(self, *arguments)
+    return records and records._replace(suspect_below=min(records.suspect_below, 30))
+
+
+def _checkpoint_only_waiting(self: Partition) -> Checkpoint:
+    checkpoint = _checkpoint(self)
+    return checkpoint._replace(queues=[one for one in checkpoint.queues if self.lines[one.queue].waiting])
+
+
+def _oldest_waiting(self: Partition) -> int:
+    return min((line.open.min() for line in self.lines.values() if line.waiting), default=self.position)
+
+
+def _forget_lent_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool) -> Any:
+    keys, self._lender.keys = self._lender.keys, type(self._lender.keys)()
+    try:
+        return _admit(self, records, is_lending=is_lending)
+    finally:
+        self._lender.keys = keys
+
+
+def _lend_running_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool) -> Any:
+    return _admit(self, records, is_lending=False)
+
+
+def _complete_returned(self: lender.Lender, lent: Any, keys: dict[int, int]) -> None:
+    self._index.complete(lent.place, list(keys))
+    self._uncount(list(keys.values()))
+
+
+EARLY, TWICE = "committed too early", "started twice"
+MUTANTS = {
+    "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY),
+    "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY),
+    "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY),
+    "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY),
+    "rescan-reruns-failed-attempts": Mutant((RecordSorter, "events", _ignore_claims), "failed attempt ran again"),
+    "handover-does-not-wait-for-claims": Mutant(
+        (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, _without_faults
+    ),
+    "handover-ignores-loans": Mutant((lender.Lender, "keys_from", lambda *_: []), TWICE, _without_faults),
+    "second-record-of-a-lent-key-starts": Mutant((TaskQueues, "_admit", _forget_lent_keys), TWICE, _without_faults),
+    "second-record-of-a-running-key-is-lent": Mutant(
+        (TaskQueues, "_admit", _lend_running_keys), TWICE, _without_faults
+    ),
+    "loan-completes-before-the-replica-knows": Mutant((lender, "unrecorded", lambda *_: set()), TWICE, _without_faults),
+    "only-the-head-is-suspected": Mutant(
+        (Index, "take", _suspect_only_the_head), "deaths not counted", scenario.poison
+    ),
+    "given-back-tasks-are-forgotten": Mutant((Index, "give_back", lambda *_, **__: None), "never drained"),
+}

@@ -1,0 +1,169 @@
+"""One process of a simulated node: the real `FlowThread`, turned by the virtual clock, and the real `Holdings`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+from quorate.cluster.engine.members.holdings import Holdings, NodeCondition
+from quorate.cluster.engine.tables.cancels import CancelsTable
+from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
+from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
+from quorate.cluster.node.flow.node_state import FlowContext
+from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.consensus import Share, operations
+from quorate.executor import Guarantee, Lane
+from tests.dispatch.invariants import Violation
+from tests.dispatch.kafka import PREFIX, Delayer, Producer, Scanner
+from tests.dispatch.ledger import Replica
+from tests.dispatch.workers import HANDLERS, Workers
+
+if TYPE_CHECKING:
+    from tests.dispatch.world import World
+
+TURN_S = 0.0005
+CHORES_S = 0.25
+SPINS_MAX = 200
+NO_SHARE = Share(0, 0)
+
+
+class Inbox(FlowInbox):
+    def __init__(self, on_put: Callable[[], None]) -> None:
+        super().__init__()
+        self._on_put = on_put
+
+    def put(self, event: Item) -> None:
+        super().put(event)
+        self._on_put()
+
+    def done(self, keys: list[int]) -> None:
+        super().done(keys)
+        self._on_put()
+
+    def wake(self) -> None:
+        self.put(Signal.WAKE)
+
+
+class Node:
+    """`is_cut` means that the node reaches Kafka but no other node, and `is_cut_off` that it has noticed."""
+
+    def __init__(self, world: World, name: str, *, is_voter: bool, is_special: bool) -> None:
+        self._world, self.name, self.is_voter, self.is_special = world, name, is_voter, is_special
+        self.is_alive = True
+        self.is_cut = self.is_cut_off = self.is_drained = self.is_stopping = self._is_allotting = False
+        self.shares: dict[str, Share] = {}
+        self._turn_s, self._spins = float("inf"), 0
+        self._proposal: Future[Any] | None = None
+        self.keys, self.holdings = Replica(world, self), Holdings()
+        self.inbox = Inbox(partial(self._turn_in, TURN_S))
+        self.scanner, self.delayer = Scanner(world, self), Delayer(world)
+        self.workers = Workers(world, self, is_special=is_special)
+        directory = SimpleNamespace(all_know_zones=True, has=HANDLERS.__contains__)
+        settings = SimpleNamespace(prefix=PREFIX, name=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
+        parts: dict[str, Any] = {
+            "settings": settings,
+            "keys": self.keys,
+            "executor": self.workers,
+            "limits": SimpleNamespace(rules=lambda: world.rules),
+            "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
+            "others": SimpleNamespace(directory=lambda: directory),
+        }
+        clients: Any = self.scanner, Producer(world, self), self.inbox, RunNotes(is_kept=False)
+        self.flow = FlowThread(FlowContext(**parts, cancels=CancelsTable()), *clients, failed=print)
+        self.flow._delayer, self.flow._connection = self.delayer, self
+        self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
+        self.keys.table.on_change = self.keep_soon
+        world.after(0.0, self._chores, self)
+        self._turn_in(0.0)
+
+    def receive(self, peer: str, data: bytes) -> None:
+        self.inbox.put(PeerMessage(peer, data))
+
+    def keep_soon(self) -> None:
+        self._world.after(self._world.jitter(0.003), self._keep, self)
+
+    def leftovers(self) -> dict[str, Any]:
+        """Return the counts and structures that are not empty. A node without tasks has none."""
+        tasks, queues = self.flow._tasks, self.flow._queues
+        index, lender, borrower = queues._index, queues._lender, queues._borrower
+        parts = {
+            "tasks": len(tasks) or tasks.held_bytes or tasks._claimed.starting,
+            "in flight": queues._in_flight,
+            "index": index.queues or index.waiting or index.hungry or index.size_bytes(),
+            "to claim": any(index._to_claim.values()),
+            "cache": index.cached_bytes,
+            "held": len(queues._held) or queues._held.counts,
+            "lent": lender.keys or lender._loans,
+            "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered(),
+            "sweep": queues._sweep.unsettled or queues._sweep._passes or queues._sweep.copied_busy,
+            "rereads": queues._rereads._open,
+            "tenants": queues.tenants._running or queues.tenants._overflow,
+            "dispatcher": queues._dispatcher._queued,
+        }
+        return {name: part for name, part in parts.items() if part}
+
+    def _turn_in(self, wait_s: float) -> None:
+        if (at := self._world.now + wait_s) < self._turn_s:
+            self._turn_s = at
+            self._world.at(at, partial(self._turn, at), self)
+
+    def _turn(self, at: float) -> None:
+        if at != self._turn_s:
+            return
+        flow, now, items = self.flow, self._world.now, self.inbox.take(0)
+        self._turn_s = float("inf")
+        if self._world.is_traced and (news := [item for item in items if item is not Signal.WAKE]):
+            self._world.trace(f"{self.name} receives {news!r:.600}")
+        flow._turn(items, now, self._world.wall_ms)
+        tick_s = TICK_S if len(flow._tasks) or flow.waiting else IDLE_TICK_S
+        wait_s = flow._tasks.wait_s(now, flow._queues.wait_s(now, tick_s, flow._may_start()))
+        self._spins = 0 if wait_s > 0 else self._spins + 1
+        if self._spins > SPINS_MAX:
+            raise Violation(f"busy loop on {self.name}")
+        self._turn_in(max(TURN_S, wait_s))
+        if (flow.tenant_news.is_set() or self.shares) and not self._is_allotting:
+            self._is_allotting = True
+            self._world.after(0.02, self._allot, self)
+
+    def _chores(self) -> None:
+        self._world.after(CHORES_S, self._chores, self)
+        self.scanner.commit_again()
+        self._keep()
+
+    def _keep(self) -> None:
+        condition = NodeCondition(
+            session=self.keys.session,
+            may_own=self.is_voter and not self.is_stopping,
+            is_drained=self.is_drained,
+            count=self._world.scenario.partitions,
+            is_new_cluster=True,
+        )
+        command = self.holdings.step(self.keys.table.state, condition, self.scanner.released(), self._world.now)
+        self.scanner.assign(self.holdings.grants)
+        if command is not None and (self._proposal is None or self._proposal.done()):
+            self._proposal = self.keys.propose(operations.command(command))
+
+    def _allot(self) -> None:
+        """Negotiate the tenant limits, with a ledger that answers immediately."""
+        world, self._is_allotting = self._world, False
+        self.flow.tenant_news.clear()
+
+        def others(name: str) -> dict[int, Share]:
+            nodes = (node for node in world.living() if node is not self and name in node.shares)
+            return {node.keys.session: node.shares[name] for node in nodes}
+
+        def mine(name: str) -> Share:
+            return self.shares.get(name, NO_SHARE)
+
+        state = self.keys.session, mine, list(self.shares), others, int(world.now), world.now
+        totals, asked = self.flow.allot_tenants(lambda tenants: tenants.allot(*state))
+        for name, (_, hold, wanted) in asked.items():
+            free = totals[name] - sum(share.held for share in others(name).values())
+            if (share := Share(max(0, min(hold, free)), wanted)) != mine(name):
+                self.shares[name] = share
+                self.flow.tenant_news.set()
+                self.inbox.wake()
+        self.shares = {name: share for name, share in self.shares.items() if share != NO_SHARE}

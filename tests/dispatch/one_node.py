@@ -1,0 +1,111 @@
+"""`TaskQueues` alone, with a real ledger machine and a log in memory, for tests that drive it step by step."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any, TypeVar
+
+from quorate.cluster.engine.dispatch.instructions import Instruction
+from quorate.cluster.engine.dispatch.loan_messages import Message, encode_message
+from quorate.cluster.engine.dispatch.task_queues import TaskQueues
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.values.envelope import EXPIRES, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.log_events import Fetched, LogPartition, Opened, Reread, Scanned
+from quorate.cluster.values.log_record import header_of
+from quorate.cluster.values.queues import QueueId
+from quorate.consensus import Outcome
+from quorate.consensus.key_reads import KeyReads
+from quorate.consensus.ledger.machine import LedgerMachine
+from quorate.consensus.ledger.sharded_bitmap import gathered
+from tests.dispatch.kafka import TOPIC, Partition
+from tests.dispatch.workers import Capacity
+
+PARTITION = LogPartition(TOPIC, 0, 1)
+Kind = TypeVar("Kind")
+
+
+class Reads(KeyReads):
+    session = 1
+
+    def __init__(self) -> None:
+        self.machine = LedgerMachine()
+        self._raft = SimpleNamespace(ledger=self.machine)  # type: ignore[assignment]
+
+    def mark(self, *keys: int) -> None:
+        self.machine.executed.mark(gathered(keys), Outcome.DONE)
+
+
+@dataclass
+class State:
+    """The `NodeState` of a node that has every handler that was not renamed."""
+
+    rules: OperatorRules = field(default_factory=OperatorRules)
+    in_flight: set[int] = field(default_factory=set)
+    paused_kinds: set[str] = field(default_factory=set)
+    cancelled: int = 0
+
+    def keys_from(self, origin: object) -> set[int]:
+        return self.in_flight
+
+    def peers(self) -> list[str]:
+        return ["peer"]
+
+    def is_paused(self, queue: QueueId) -> bool:
+        return queue.handler in self.rules.paused or queue.kind in self.paused_kinds
+
+    def can_run(self, queue: QueueId) -> bool:
+        return bool(queue.handler) and queue.handler not in self.rules.renames
+
+    def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
+        return (self.rules.renames[queue.handler], queue.lane) if queue.handler in self.rules.renames else None
+
+    def cancellations(self) -> int:
+        return self.cancelled
+
+
+class OneNode:
+    """The owner of one partition. The key of a submitted task is its offset plus one."""
+
+    def __init__(self, *, cache_bytes: int = 1 << 20, inherited: int = 0) -> None:
+        self.ledger, self.state, self.log, self.now = Reads(), State(), Partition(), 0.0
+        self.queues = TaskQueues(self.ledger, self.state, cache_bytes=cache_bytes, first_loan=1)
+        self.queues.hear(Opened(PARTITION, 0, inherited, None, not inherited), *self.time)
+
+    @property
+    def time(self) -> tuple[float, int]:
+        return self.now, int(1000 * self.now)
+
+    def submit(self, queue: QueueId, count: int = 1, *, size: int = 1, expires_ms: int = 0) -> None:
+        options = {EXPIRES: expires_ms} if expires_ms else {}
+        envelope = Envelope(handler=queue.handler, arguments=bytes(size), submitted_ms=self.time[1], options=options)
+        first, value = len(self.log.records), header_of(queue) + encode_envelope(envelope)
+        self.append([(encode_key(first + at + 1), value) for at in range(count)])
+
+    def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
+        first = len(self.log.records)
+        self.log.records += records
+        groups, stop = self.log.read(first, len(self.log.records), 1 << 40)
+        self.queues.hear(Scanned(PARTITION, groups, stop, self.time[1]), *self.time)
+
+    def dispatch(self, slots: int) -> list[Instruction]:
+        return self.queues.dispatch(Capacity(slots), 1 << 30, *self.time)
+
+    def receive(self, message: Message) -> list[Instruction]:
+        return self.queues.receive("peer", encode_message(message), *self.time, may_lend=True)
+
+    def run(self, seconds: float, step_s: float = 0.1) -> list[Instruction]:
+        """Let time pass and answer the rereads. Return all instructions."""
+        found: list[Instruction] = []
+        for _ in range(round(seconds / step_s)):
+            self.now += step_s
+            found += (instructions := self.queues.turn(*self.time, is_connected=True))
+            for request in only(Reread, instructions):
+                found += self.queues.hear(Fetched(request, *self.log.read(*request[3:])), *self.time)
+        return found
+
+
+def only(kind: type[Kind], items: Sequence[Any]) -> list[Kind]:
+    return [item for item in items if isinstance(item, kind)]

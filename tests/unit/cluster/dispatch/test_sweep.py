@@ -1,0 +1,109 @@
+"""The sweep ends, renames and copies tasks that are not being dispatched."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorate.cluster.engine.dispatch.instructions import Copy, Deliver, Discard
+from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.values.envelope import decode_envelope
+from quorate.cluster.values.log_events import Progress, Reread
+from quorate.cluster.values.log_record import decode_logged
+from quorate.cluster.values.queues import QueueId
+from tests.dispatch.kafka import TOPIC
+from tests.dispatch.one_node import OneNode, only
+
+pytestmark = pytest.mark.unit
+
+A, B = QueueId("a"), QueueId("b")
+
+
+def discarded(node: OneNode, seconds: float) -> list[tuple[str, list[int]]]:
+    return [(each.outcome, list(each.records.offsets)) for each in only(Discard, node.run(seconds))]
+
+
+def finish_megabytes(node: OneNode, count: int) -> None:
+    node.submit(B, 2 * count, size=1 << 19)
+    while node.queues.waiting()[B[:2]]:
+        for each in only(Deliver, node.dispatch(100)):
+            node.queues.complete(each.records.place, each.records.offsets)
+        node.run(0.1)
+
+
+def test_a_purge_discards_the_earlier_tasks_once_but_not_a_running_one() -> None:
+    node = OneNode()
+    node.submit(A, 3)
+    node.dispatch(1)
+    node.state.in_flight.add(1)
+    node.run(1)
+    node.submit(A)
+    node.state.rules = OperatorRules(purged_handlers={"a": 500})
+    assert discarded(node, 3) == [("cancelled", [1, 2])]
+    assert not only(Reread, node.run(30))
+
+
+def test_tasks_expire_while_they_wait() -> None:
+    node = OneNode()
+    node.submit(A._replace(expires=True), expires_ms=60_000)
+    node.submit(A._replace(expires=True), expires_ms=5000)
+    assert not discarded(node, 4.5)
+    assert discarded(node, 3) == [("expired", [1])]
+
+
+def test_a_cancelled_task_leaves_a_blocked_queue() -> None:
+    node = OneNode()
+    node.submit(A, 2)
+    assert not only(Reread, node.run(5))
+    node.ledger.mark(1)
+    node.state.cancelled += 1
+    assert only(Progress, node.run(3))[-1].offset == 1
+
+
+def test_a_blocked_queue_is_read_once_after_an_unclean_takeover() -> None:
+    node = OneNode(inherited=2)
+    node.submit(A, 2)
+    node.ledger.mark(1)
+    instructions = node.run(30)
+    assert len(only(Reread, instructions)) == 1
+    assert only(Progress, instructions)[-1].offset == 1
+
+
+def test_the_original_of_a_renamed_task_stays_until_its_copy_is_stored() -> None:
+    node = OneNode()
+    node.submit(A._replace(tenant="ann", priority="low"), 2)
+    node.state.rules = OperatorRules(renames={"a": Rename("a", "b")})
+    instructions = node.run(10)
+    [copy] = only(Copy, instructions)
+    queue, value = decode_logged(TOPIC, copy.values[0])
+    assert (queue, decode_envelope(value).handler) == (B._replace(tenant="ann", priority="low"), "b")
+    assert {each.offset for each in only(Progress, instructions)} <= {0}
+    node.queues.copied(copy, [0])
+    assert only(Progress, node.run(0.3))[-1].offset == 1
+
+
+@pytest.mark.parametrize(("live", "finished", "copies"), [(1, 20, 1), (24, 20, 0), (1, 4, 0)])
+def test_tasks_are_copied_forward_when_finished_records_outweigh_them(live: int, finished: int, copies: int) -> None:
+    node = OneNode(cache_bytes=1 << 30)
+    node.state.rules = OperatorRules(paused={"a"})
+    node.submit(A, 2 * live, size=1 << 19)
+    finish_megabytes(node, finished)
+    found = only(Copy, node.run(30))
+    assert [record for copy in found for record in zip(copy.keys, copy.values, strict=True)] == node.log.records[: 2 * copies]
+
+
+def test_the_copy_of_a_running_task_is_held_until_the_run_ends() -> None:
+    node = OneNode(cache_bytes=1 << 30)
+    node.submit(A)
+    [running] = only(Deliver, node.dispatch(1))
+    node.state.in_flight.add(1)
+    finish_megabytes(node, 20)
+    [copy] = only(Copy, node.run(15))
+    node.append(list(zip(copy.keys, copy.values, strict=True)))
+    node.queues.copied(copy, [0])
+    assert not node.dispatch(1)
+    node.state.in_flight.clear()
+    node.queues.give_back(running.records.place, [0])
+    node.run(0.1)
+    offsets = [each.records.offsets for _ in range(2) for each in only(Deliver, node.run(0.1) + node.dispatch(5))]
+    assert offsets == [[41]]

@@ -1,0 +1,88 @@
+"""Per-tenant concurrency limits on one node."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorate.cluster.engine.dispatch.tenant_limits import SUBJECTS_MAX, TURN_S, TenantLimits, subject_of
+from quorate.cluster.values.queues import QueueId
+from quorate.consensus import Share
+
+pytestmark = pytest.mark.unit
+
+ANN, BOB = QueueId("h", tenant="ann"), QueueId("h", tenant="bob")
+
+
+def grant(limits: TenantLimits, held: dict[str, Share], now: float = 0.0) -> None:
+    """Negotiate with a ledger that grants every request."""
+    for _ in range(2):
+        _, asked = limits.allot(1, lambda name: held.get(name, Share(0, 0)), list(held), lambda _: {}, 0, now)
+        held.clear()
+        held.update({name: Share(one.hold, one.wanted) for name, one in asked.items() if one.hold})
+
+
+def granted(*queues: QueueId) -> tuple[TenantLimits, dict[str, Share]]:
+    limits, held = TenantLimits(), dict[str, Share]()
+    assert [limits.room(queue, 2, 0.0) for queue in queues] == [0] * len(queues)
+    grant(limits, held)
+    assert list(limits.woken) == list(queues)
+    limits.woken.clear()
+    return limits, held
+
+
+def test_a_tenant_at_its_limit_blocks_no_other_and_is_woken_when_a_task_ends() -> None:
+    limits, _ = granted(ANN, BOB)
+    limits.count(ANN, 2)
+    assert (limits.room(ANN, 2, 0.0), limits.room(BOB, 2, 0.0)) == (0, 2)
+    limits.count(ANN, -1)
+    assert list(limits.woken) == [ANN]
+    assert limits.room(ANN, 2, 0.0) == 1
+
+
+def test_the_queues_of_a_tenant_share_its_limit() -> None:
+    limits, _ = granted(ANN)
+    limits.count(ANN._replace(priority="high"), 2)
+    assert limits.room(ANN, 2, 0.0) == 0
+
+
+def test_a_lowered_limit_applies_before_the_ledger_is_asked() -> None:
+    assert granted(ANN)[0].room(ANN, 1, 0.0) == 1
+
+
+def test_the_share_is_kept_until_the_last_task_has_ended() -> None:
+    limits, held = granted(ANN)
+    limits.count(ANN, 1)
+    limits.exhausted(ANN)
+    grant(limits, held)
+    assert subject_of(ANN) in held
+    limits.count(ANN, -1)
+    grant(limits, held)
+    assert not held
+
+
+def test_nothing_starts_without_a_lease_and_the_queue_is_woken_afterward() -> None:
+    limits, held = granted(ANN)
+    limits.stop()
+    assert limits.room(ANN, 2, 0.0) == 0
+    grant(limits, held)
+    assert list(limits.woken) == [ANN]
+
+
+@pytest.mark.parametrize("count", [SUBJECTS_MAX + 1, 3 * SUBJECTS_MAX])
+def test_more_tenants_than_the_ledger_takes_all_get_turns(count: int) -> None:
+    limits, held = TenantLimits(), dict[str, Share]()
+    queues = [QueueId("h", tenant=str(number)) for number in range(count)]
+    limits.woken = dict.fromkeys(queues)
+    served: list[set[QueueId]] = [set(), set()]
+    for step in range(64):
+        now, woken, limits.woken = step * TURN_S / 4, limits.woken, {}
+        started = [queue for queue in woken if limits.room(queue, 1, now)]
+        for queue in started:
+            limits.count(queue, 1)
+            assert not limits.room(queue, 1, now)
+        grant(limits, held, now)
+        assert len(held) <= SUBJECTS_MAX
+        for queue in started:
+            limits.count(queue, -1)
+        served[step // 32].update(started)
+    assert served == [set(queues)] * 2
