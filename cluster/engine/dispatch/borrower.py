@@ -30,12 +30,13 @@ ASKS_PER_PEER_MAX = 4
 
 @dataclass(slots=True)
 class _Borrowed:
-    """A loan with `open` unsettled records. `finished` and `returned` are offsets that the owner is yet to hear of."""
+    """A loan with `open` unsettled records. `reported` says how many of `finished` and `returned` were sent."""
 
     peer: str
     open: int
     finished: list[int] = field(default_factory=list)
     returned: list[int] = field(default_factory=list)
+    reported: tuple[int, int] = (0, 0)
 
 
 class Borrower:
@@ -120,8 +121,9 @@ class Borrower:
         messages = []
         for number in self._unreported:
             borrowed = self._loans[number]
-            messages.append(Send(borrowed.peer, encode_message(Settle(number, borrowed.finished, borrowed.returned))))
-            borrowed.finished, borrowed.returned = [], []
+            news = borrowed.finished[borrowed.reported[0] :], borrowed.returned[borrowed.reported[1] :]
+            messages.append(Send(borrowed.peer, encode_message(Settle(number, *news))))
+            borrowed.reported = len(borrowed.finished), len(borrowed.returned)
             if not borrowed.open:
                 del self._loans[number]
         self._unreported.clear()
@@ -130,5 +132,7 @@ class Borrower:
             by_peer: dict[str, list[int]] = {}
             for number, borrowed in self._loans.items():
                 by_peer.setdefault(borrowed.peer, []).append(number)
+                if borrowed.returned:  # if that message was lost, they would wait for the loan's longest task
+                    messages.append(Send(borrowed.peer, encode_message(Settle(number, (), borrowed.returned))))
             messages += [Send(peer, encode_message(Holding(numbers))) for peer, numbers in by_peer.items()]
         return messages

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from typing import assert_never
 
 from quorate.cluster.engine.dispatch import loan_messages as loans
@@ -172,7 +173,9 @@ class TaskQueues:
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in self._rereads.loans():
             slots.reserve(*records.place.queue[:2], len(records.offsets))
-        self._dispatcher.run(slots, self._may_run, self._take)
+        for handler, kind in self.tenants.awaited(now):
+            slots.reserve(handler, kind, 1)
+        self._dispatcher.run(slots, self._may_run, partial(self._take, slots))
         if UNREADABLE[:2] in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
         return self._instructions()
@@ -225,11 +228,15 @@ class TaskQueues:
         has_room = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
         return has_room and self._node.can_run(queue) and not self._node.is_paused(queue)
 
-    def _take(self, queue: QueueId, count: int) -> int:
+    def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
         """Start or ask for up to `count` tasks of a queue. Return how many, or 0 if the queue has none for now."""
         total = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
-        if total and not (count := min(count, self.tenants.room(queue, total, self._now))):
-            return 0
+        if total:
+            was_awaited = queue[:2] in self.tenants.awaited(self._now)
+            if not (count := min(count, self.tenants.room(queue, total, self._now))):
+                if not was_awaited and queue[:2] in self.tenants.awaited(self._now):
+                    slots.reserve(queue.handler, queue.kind, 1)
+                return 0
         if self._bytes_room <= 0:
             self._index.woken[queue] = None
             return 0

@@ -17,6 +17,7 @@ from quorate.cluster.values.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
+AWAIT_S = 0.2
 TURN_S = 2.0  # a subject gives way after this long if others are waiting, or if the dispatcher has not asked for it
 
 
@@ -57,7 +58,8 @@ class TenantLimits:
         self.has_news = False
         self._running: Counter[str] = Counter()
         self._subjects: dict[str, _Subject] = {}
-        self._overflow: dict[QueueId, None] = {}
+        self._overflow: dict[QueueId, int] = {}  # with their totals
+        self._awaited: dict[tuple[str, str], tuple[_Subject, float]] = {}  # by handler and kind, with a deadline
 
     def room(self, queue: QueueId, total: int, now: float) -> int:
         """Return how many tasks of a queue may start. If none may, the queue appears in `woken` when that changes."""
@@ -67,13 +69,25 @@ class TenantLimits:
             subject = self._subjects[name] = _Subject(total, now, now)
         if subject is None or (self._overflow and now - subject.since_s > TURN_S):
             self.exhausted(queue)
-            self._overflow[queue] = None
+            self._overflow[queue] = total
             return 0
-        self.has_news |= queue not in subject.queues
+        if queue not in subject.queues:
+            self.has_news = True
+            if not subject.limit:
+                self._awaited.setdefault(queue[:2], (subject, now + AWAIT_S))
         subject.total, subject.asked_s, subject.queues[queue] = total, now, None
         room = min(subject.limit, total) - self._running[name]
         subject.is_blocked = room <= 0
         return max(0, room)
+
+    def awaited(self, now: float) -> Collection[tuple[str, str]]:
+        """Return the handlers and kinds for which to keep a slot free, because a part of a limit has just been asked for.
+
+        Otherwise another handler's long tasks would take every slot, and the unused part would be given back each time.
+        """
+        if self._awaited:
+            self._awaited = {work: one for work, one in self._awaited.items() if not one[0].limit and now < one[1]}
+        return self._awaited.keys()
 
     def exhausted(self, queue: QueueId) -> None:
         """Record that a queue has no more tasks."""
@@ -96,7 +110,7 @@ class TenantLimits:
         """Wake every queue that was held back, because the limits have changed."""
         for subject in self._subjects.values():
             self._wake(subject)
-        self.woken |= self._overflow
+        self.woken |= dict.fromkeys(self._overflow)
         self._overflow = {}
 
     def allot(
@@ -115,7 +129,8 @@ class TenantLimits:
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
         for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
-            self.woken[queue] = self._overflow.pop(queue)
+            subject = self._subjects.setdefault(subject_of(queue), _Subject(self._overflow.pop(queue), now, now))
+            self.woken[queue] = subject.queues[queue] = None
         totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, Asked(0, 0, 0))
         for name, subject in self._subjects.items():
             used = Used(subject.total if subject.queues else 0, self._running[name], subject.limit)

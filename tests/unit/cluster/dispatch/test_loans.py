@@ -120,6 +120,18 @@ def test_a_loan_that_comes_too_late_is_returned() -> None:
     assert sent(node.run(0.1)) == [Settle(1, [], [7])]
 
 
+def test_returned_tasks_are_reported_again_while_the_rest_of_the_loan_runs() -> None:
+    node = OneNode()
+    node.receive(Offers([(A, 2)]))
+    node.dispatch(2)
+    [delivered] = only(
+        Deliver, node.receive(Loan(1, 0, TOPIC, 0, [7, 8], [encode_key(8), encode_key(9)], [b"a", b"b"]))
+    )
+    node.queues.give_back(delivered.records.place, [8])
+    node.run(0.1)
+    assert Settle(1, [], [8]) in sent(node.run(1))
+
+
 def test_a_closed_partition_ignores_late_events() -> None:
     node = OneNode()
     node.submit(A)
@@ -167,5 +179,5 @@ def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[by
     node.run(2 * SILENCE_S, 0.5)
     [count] = node.queues.summary.counts or [None]
     assert (count.waiting if count else 0) >= len(set(range(5)) - reported)
-    assert not (count and (count.dispatched or count.held))
-    assert not (node.queues._in_flight or node.queues._lender.keys or node.queues._borrower.loans())
+    assert count is None or count.dispatched == count.held == 0
+    assert not any((node.queues._in_flight, node.queues._lender.keys, node.queues._borrower.loans()))

@@ -89,7 +89,9 @@ def test_tasks_are_copied_forward_when_finished_records_outweigh_them(live: int,
     node.submit(A, 2 * live, size=1 << 19)
     finish_megabytes(node, finished)
     found = only(Copy, node.run(30))
-    assert [record for copy in found for record in zip(copy.keys, copy.values, strict=True)] == node.log.records[: 2 * copies]
+    assert [record for copy in found for record in zip(copy.keys, copy.values, strict=True)] == node.log.records[
+        : 2 * copies
+    ]
 
 
 def test_the_copy_of_a_running_task_is_held_until_the_run_ends() -> None:

@@ -1,22 +1,17 @@
-"""Which name a task runs under when no node has its own, what of its promise stays, and how many such tasks wait."""
+"""The name under which a task of a renamed handler runs, and the guarantee that it keeps."""
 
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-from pyroaring import BitMap64
 
+from quorate.cluster.engine.dispatch.renamed_task import renamed
 from quorate.cluster.engine.life.retry_record import PROMISED
 from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
-from quorate.cluster.engine.parked.parked_names import ParkedNames
-from quorate.cluster.engine.parked.renamed_task import renamed
 from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
 from quorate.cluster.engine.tables.limits import LimitsState, changed
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.engine.tables.renames import Rename, new_name, refuse_rename, renames_of
-from quorate.cluster.values.envelope import GUARANTEE, Envelope, decode_envelope, encode_envelope, encode_key
-from quorate.cluster.values.parked_record import encode_parked, read_parked
+from quorate.cluster.values.envelope import GUARANTEE, Envelope, decode_envelope
 
 pytestmark = pytest.mark.unit
 
@@ -32,9 +27,9 @@ def state_of(*pairs: tuple[str, str]) -> LimitsState:
     return state
 
 
-def test_renames_stand_in_the_limits_and_pause_nothing() -> None:
+def test_renames_are_stored_with_the_limits_and_pause_nothing() -> None:
     state = changed(state_of(("a", "b"), ("a", "c")), parse_change("pause", "source:plugins/x", None, "bob"))
-    assert renames_of(state) == {"a": Rename("a", "c", "ann", 1)}, "the later one of two that crossed"
+    assert renames_of(state) == {"a": Rename("a", "c", "ann", 1)}, "the later of two concurrent renames wins"
     assert state.paused_handlers() == frozenset()
     state = changed(state, change_of(Verb.UNRENAME, "a", "c", 10))
     assert renames_of(state)["a"].new == "b"
@@ -66,31 +61,30 @@ def test_a_rename_that_makes_no_sense_is_refused(old: str, new: str, why: str) -
     assert bool(why) == bool(refused)
 
 
-def run_as(envelope: Envelope, rules: OperatorRules = NO_RULES, *, has_claim: bool = False) -> Envelope:
-    parked = read_parked(encode_key(7), encode_parked("t.cpu-short.low", encode_envelope(envelope)))
+def run_as(envelope: Envelope, rules: OperatorRules = NO_RULES, *, may_have_run: bool = False) -> Envelope:
     rename = Rename("old", "new", at_ms=100)
-    return decode_envelope(renamed(parked, rename, rules, "cpu-short", has_claim=has_claim))
+    return decode_envelope(renamed(envelope, rename, rules, "cpu-short", may_have_run=may_have_run))
 
 
 @pytest.mark.parametrize(
-    ("after", "options", "has_claim", "asks"),
+    ("after", "options", "may_have_run", "asks"),
     [
         (0, {}, False, None),  # nothing ran, or an at-least-once task
         (0, {GUARANTEE: "exactly-once"}, False, "exactly-once"),
         (1, {PROMISED: "at-least-once"}, True, None),
         (1, {PROMISED: "exactly-once"}, True, "exactly-once"),
-        (1, {}, True, "exactly-once"),  # the retry of a node that did not say it: no at-most-once task has any
-        (0, {}, True, "at-most-once"),  # its first attempt ended unseen, and nobody knows what was promised
+        (1, {}, True, "exactly-once"),  # no guarantee was recorded, but at-most-once tasks have no retries
+        (0, {}, True, "at-most-once"),  # the outcome and the guarantee of its first attempt are unknown
         (0, {GUARANTEE: "exactly-once"}, True, "exactly-once"),
     ],
 )
-def test_what_may_have_run_asks_for_what_its_former_handler_promised(
-    after: int, options: dict[str, str], has_claim: bool, asks: str | None
+def test_a_task_that_may_have_run_keeps_its_old_guarantee(
+    after: int, options: dict[str, str], may_have_run: bool, asks: str | None
 ) -> None:
-    record = run_as(Envelope(handler="old", arguments=b"a", after=after, options=options), has_claim=has_claim)
+    record = run_as(Envelope(handler="old", arguments=b"a", after=after, options=options), may_have_run=may_have_run)
     assert (record.handler, record.arguments, record.after) == ("new", b"a", after)
     assert record.options.get(GUARANTEE) == asks
-    # And a retry by hand is a new task: it asks for what the submit did
+    # An operator's retry is a new task, which asks only for the guarantee of the submit.
     assert retry_of_dead(record, 7, 0).options.get(GUARANTEE) == options.get(GUARANTEE)
 
 
@@ -98,18 +92,3 @@ def test_a_purge_of_the_new_handler_from_before_the_rename_does_not_concern_it()
     old = Envelope(handler="old", arguments=b"", submitted_ms=10)
     assert run_as(old).submitted_ms == 10
     assert run_as(old, OperatorRules(purged_handlers={"new": 50})).submitted_ms == 100
-
-
-@given(
-    st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 30)), max_size=60),
-    st.integers(0, 30),
-    st.sets(st.integers(0, 30)),
-)
-def test_a_record_counts_once_however_often_it_is_read(read: list[tuple[str, int]], first: int, done: set[int]) -> None:
-    names = ParkedNames()
-    by_offset = {offset: name for name, offset in read}  # a record has one handler
-    for _, offset in read:
-        names.keep(by_offset[offset], offset)
-    left = [name for offset, name in by_offset.items() if offset >= first and offset not in done]
-    for _ in range(2):
-        assert names.counts(first, BitMap64(done)) == {name: left.count(name) for name in set(left)}
