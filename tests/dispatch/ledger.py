@@ -107,14 +107,14 @@ class Replica(KeyReads):
                 raise Violation(f"the ledger refused a command of {node.name}: {answers}")
             self._answers[len(world.ledger.entries)] = lambda: future.set_result(operation.read(answers[0]))
 
-        world.transmit(node, world.jitter(0.01), arrive)
+        world.transmit(node, world.ledger_delay_s(), arrive)
         return future
 
     def follow(self) -> None:
         """Apply the new entries after the lag."""
         if not self._is_following:
             self._is_following = True
-            self._world.after(self._world.jitter(self._world.scenario.lag_s), self._apply, self._node)
+            self._world.after(self._world.ledger_delay_s(), self._apply, self._node)
 
     def _apply(self) -> None:
         if self._node.is_cut:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, NamedTuple
 
-from quorate.cluster.engine.dispatch import lender, upkeep
+from quorate.cluster.engine.dispatch import lender, tenant_limits, upkeep
 from quorate.cluster.engine.dispatch.index import Index
 from quorate.cluster.engine.dispatch.instructions import Copy, Instruction
 from quorate.cluster.engine.dispatch.partition import Partition
@@ -30,8 +31,8 @@ _visit, _events, _take, _checkpoint = Sweep.visit, RecordSorter.events, Index.ta
 _admit = TaskQueues._admit
 
 
-def _without_faults(seed: int) -> Scenario:
-    return scenario.draw(2 * seed)
+def _copying(seed: int) -> Scenario:
+    return replace(scenario.short("copy"), seed=seed)
 
 
 def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
@@ -79,22 +80,31 @@ def _complete_returned(self: lender.Lender, lent: Any, keys: dict[int, int]) -> 
 
 EARLY, TWICE = "committed too early", "started twice"
 MUTANTS = {
-    "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY),
-    "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY),
-    "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY),
-    "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY),
-    "rescan-reruns-failed-attempts": Mutant((RecordSorter, "events", _ignore_claims), "failed attempt ran again"),
+    "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY, _copying),
+    "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY, scenario.contended),
+    "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY, _copying),
+    "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, scenario.lending),
+    "rescan-reruns-failed-attempts": Mutant(
+        (RecordSorter, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned
+    ),
     "handover-does-not-wait-for-claims": Mutant(
-        (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, _without_faults
+        (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, scenario.contended
     ),
-    "handover-ignores-loans": Mutant((lender.Lender, "keys_from", lambda *_: []), TWICE, _without_faults),
-    "second-record-of-a-lent-key-starts": Mutant((TaskQueues, "_admit", _forget_lent_keys), TWICE, _without_faults),
+    "handover-ignores-loans": Mutant((lender.Lender, "keys_from", lambda *_: []), TWICE, scenario.lending_at_handover),
+    "second-record-of-a-lent-key-starts": Mutant((TaskQueues, "_admit", _forget_lent_keys), TWICE, scenario.lending),
     "second-record-of-a-running-key-is-lent": Mutant(
-        (TaskQueues, "_admit", _lend_running_keys), TWICE, _without_faults
+        (TaskQueues, "_admit", _lend_running_keys), TWICE, scenario.contended
     ),
-    "loan-completes-before-the-replica-knows": Mutant((lender, "unrecorded", lambda *_: set()), TWICE, _without_faults),
+    "loan-completes-before-the-replica-knows": Mutant(
+        (lender, "unrecorded", lambda *_: set()), TWICE, scenario.lending
+    ),
     "only-the-head-is-suspected": Mutant(
         (Index, "take", _suspect_only_the_head), "deaths not counted", scenario.poison
     ),
-    "given-back-tasks-are-forgotten": Mutant((Index, "give_back", lambda *_, **__: None), "never drained"),
+    "no-slot-awaits-a-tenant-limit": Mutant(
+        (tenant_limits, "AWAIT_S", 0.0), "started late", scenario.limited_beside_long
+    ),
+    "given-back-tasks-are-forgotten": Mutant(
+        (Index, "give_back", lambda *_, **__: None), "never drained", scenario.lending
+    ),
 }

@@ -118,6 +118,46 @@ def short(name: str, crash_step: int = 0) -> Scenario:
     raise ValueError(name)
 
 
+def contended(seed: int) -> Scenario:
+    """Return a short history without faults, in which repeated submits, retries and loans meet handovers."""
+    chance = random.Random(seed)
+    submits = [
+        Submit(
+            PLAIN,
+            at_s=0.4 + 0.3 * chance.random(),
+            run_s=chance.choice((0.005, 0.005, 0.3)),
+            failures=chance.choice((0, 0, 1)),
+            records=chance.choice((1, 3)),
+        )
+        for _ in range(16)
+    ]
+    changes = [Change(chance.uniform(0.5, 0.9), "drain", node) for node in (0, 1)]
+    lag_s = chance.choice((0.1, 0.3))
+    return Scenario(seed=seed, submits=submits, changes=changes, partitions=2, slots=2, lag_s=lag_s)
+
+
+def lending(seed: int) -> Scenario:
+    """Return repeated submits that one owner shares with two borrowers, while the replicas lag."""
+    submits = [Submit(PLAIN, 1.0 + number / 30, records=2) for number in range(30) for _ in range(2)]
+    return Scenario(seed=seed, submits=submits, non_voters=2, partitions=1, slots=1, lag_s=0.4)
+
+
+def lending_at_handover(seed: int) -> Scenario:
+    """Return a handover while loans are on their way to the ledger."""
+    submits = [Submit(PLAIN, 1.0, run_s=0.02) for _ in range(60)]
+    changes = [Change(1.03, "drain", seed % 2)]
+    return Scenario(
+        seed=seed, submits=submits, changes=changes, nodes=5, non_voters=3, partitions=1, slots=1, lag_s=0.4
+    )
+
+
+def rescanned(seed: int) -> Scenario:
+    """Return a crash while retries wait, behind a blocked task and more failed attempts than are suspected."""
+    submits = [Submit(BLOCKED), *(Submit(PLAIN, run_s=0.001, failures=2) for _ in range(60))]
+    changes = [Change(0.2, "join"), Change(0.35, "crash"), Change(1.0, "resume")]
+    return Scenario(seed=seed, submits=submits, changes=changes, nodes=1, partitions=1, slots=30, has_checkpoints=False)
+
+
 def fleet() -> Scenario:
     """Return fifty nodes on six partitions, with enough work for all of them."""
     submits = [Submit(PLAIN if number % 4 else ONCE, 0.5, run_s=0.5, prompt_s=3.0) for number in range(200)]
@@ -138,6 +178,12 @@ def tenants(seed: int) -> Scenario:
     """Return more tenants than one offer has room for, of a handler that the owner does not have."""
     submits = [Submit(SPECIAL, tenant=f"t{number}", prompt_s=5.0) for number in range(48)]
     return Scenario(seed=seed, submits=submits, nodes=2, non_voters=1, partitions=1)
+
+
+def limited_beside_long(seed: int) -> Scenario:
+    """Return a task that needs a part of a tenant limit, behind long tasks that compete for the only slot."""
+    submits = [*(Submit(PLAIN, run_s=3.0) for _ in range(4)), Submit(LIMITED, 1.0, tenant="a", prompt_s=5.5)]
+    return Scenario(seed=seed, submits=submits, nodes=1, partitions=1, slots=1)
 
 
 def poison(seed: int) -> Scenario:

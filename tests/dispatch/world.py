@@ -72,6 +72,10 @@ class World:
     def jitter(self, longest_s: float) -> float:
         return longest_s * self.chance.random()
 
+    def ledger_delay_s(self) -> float:
+        """Return the delay of a proposal or a replica. Most are short, so that they overtake the long ones."""
+        return self.jitter(self.chance.choice((0.004, 0.004, self.scenario.lag_s)))
+
     def at(self, at_s: float, action: Callable[[], object], node: Node | None = None) -> None:
         """Schedule an action. It is dropped if it belongs to a node that has died by then."""
         heappush(self._events, (at_s, next(self._order), action, node))

@@ -1,0 +1,73 @@
+"""The simulated cluster keeps its invariants, and breaks them when a rule is removed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+from tests.dispatch import scenario
+from tests.dispatch.mutants import MUTANTS
+from tests.dispatch.world import play, play_seed
+
+pytestmark = pytest.mark.simulation
+
+CASES = (
+    *("handover", "rescan", "rescan from checkpoint", "late commit", "reread", "borrowed", "copied_forward"),
+    *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
+)
+
+
+def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
+    results = [play_seed(seed) for seed in range(40)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+    checks = sum((result.checks for result in results), Counter[str]())
+    assert [case for case in CASES if not checks[case]] == []
+
+
+@pytest.mark.parametrize(("name", "case"), [("handover", "handover"), ("loan", "borrowed"), ("copy", "copied_forward")])
+def test_a_node_may_crash_at_every_step(name: str, case: str) -> None:
+    whole = play(scenario.short(name))
+    assert whole.clean, whole.why
+    assert whole.checks[case]
+    results = {step: play(scenario.short(name, step)) for step in range(1, whole.steps + 1)}
+    assert {step: result.why for step, result in results.items() if not result.clean} == {}
+
+
+@pytest.mark.parametrize("draw", [scenario.contended, scenario.lending, scenario.lending_at_handover])
+def test_no_task_starts_twice_without_a_fault(draw: Callable[[int], scenario.Scenario]) -> None:
+    results = [play(draw(seed)) for seed in range(15)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+
+
+def test_fifty_nodes_share_the_work_of_six_partitions() -> None:
+    result = play(scenario.fleet())
+    assert result.clean, result.why
+    assert result.checks["borrowed"] > 100
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("draw", [scenario.backlog, scenario.tenants, scenario.limited_beside_long])
+def test_no_backlog_delays_an_unrelated_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
+    result = play(draw(seed))
+    assert result.clean, result.why
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_task_that_kills_its_node_is_dead_lettered_from_behind_a_backlog(seed: int) -> None:
+    result = play(scenario.poison(seed))
+    assert result.clean, result.why
+
+
+def test_a_seed_determines_its_run() -> None:
+    first, second = play_seed(3), play_seed(3)
+    assert (first.steps, first.checks) == (second.steps, second.checks)
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_simulation_catches_the_mutant(name: str) -> None:
+    mutant = MUTANTS[name]
+    seed = next((seed for seed in range(40) if play_seed(seed, name).why.startswith(mutant.symptom)), None)
+    assert seed is not None
+    assert play(mutant.scenario(seed)).clean
