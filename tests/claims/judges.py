@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping
 
+from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import Adopted, Arrived, Event
 from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
 from quorate.cluster.values.records import RecordPlace
-from quorate.consensus import Outcome
+from quorate.consensus import ClaimKind, Outcome
+from quorate.consensus.ledger.claim import judge
+from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.executor import Guarantee
 
 
@@ -19,23 +22,31 @@ class Broken(Exception):
 class Deliveries:
     """Checks that a lifecycle core completes or gives back each delivered record exactly once.
 
-    With `allows_repeats`, a mutant that completes a record too early is left for the other checks to find.
+    With a ledger, it also checks that a record is completed only when its key is executed or its attempt is stale.
     """
 
-    def __init__(self, *, allows_repeats: bool = False) -> None:
-        self._keys: dict[tuple[RecordPlace, int], int] = {}  # of the records that the core has
-        self._allows_repeats = allows_repeats
+    def __init__(self, ledger: LedgerMachine | None = None) -> None:
+        self._records: dict[tuple[RecordPlace, int], Record] = {}  # that the core has
+        self._ledger = ledger
 
     def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
         if isinstance(event, Arrived | Adopted):
-            self._keys |= {(record.place, record.offset): record.task.key for record in event.records}
+            self._records |= {(record.place, record.offset): record for record in event.records}
         for each in instructions:
             if isinstance(each, Complete | GiveBack):
                 for offset in each.offsets:
-                    if self._keys.pop((each.place, offset), None) is None and not self._allows_repeats:
+                    if (record := self._records.pop((each.place, offset), None)) is None:
                         raise Broken(f"offset {offset} was completed or given back a second time")
-        if forgotten := [offset for (_, offset), key in self._keys.items() if key not in core]:
+                    if isinstance(each, Complete) and not self._is_finished(record):
+                        raise Broken(f"key {record.task.key} is unfinished, but its offset {offset} was completed")
+        if forgotten := [record.offset for record in self._records.values() if record.task.key not in core]:
             raise Broken(f"offsets {forgotten} were neither completed nor given back")
+
+    def _is_finished(self, record: Record) -> bool:
+        if self._ledger is None or record.task.key in self._ledger.executed:
+            return True
+        claim = self._ledger.claims.get(record.task.key)
+        return claim is not None and judge(claim, record.after, True) is ClaimKind.STALE
 
 
 class Witness:

@@ -59,7 +59,7 @@ class Life:
     def __init__(self, world: World, name: str) -> None:
         self.world, self.name = world, name
         self.core = TaskLife()
-        self.deliveries = Deliveries(allows_repeats=world.is_mutant)
+        self.deliveries = Deliveries(world.ledger.machine)
         self.proposer = world.ledger.new_life()
         self.session = 0
         self.lease_until = 0.0

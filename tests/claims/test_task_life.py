@@ -431,9 +431,18 @@ def test_a_key_that_is_held_elsewhere_or_in_doubt_is_given_back(session: int, do
 def test_a_key_held_by_this_very_session_is_an_answer_that_was_lost_and_released() -> None:
     flow = Flow(record())
     assert flow.hear(claimed(ClaimKind.HELD, 3)) == [Release(pairs=[(1, 3)])]
-    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
-    flow.hear(Arrived(records=[record()]), Revoked(origin=PLACE.origin))
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
+    flow.hear(Revoked(origin=PLACE.origin))
     assert flow.hear(claimed(ClaimKind.HELD, 4)) == [Release(pairs=[(1, 4)])]
+    assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
+
+
+def test_node_deaths_are_still_counted_when_the_answer_to_a_recovery_was_lost() -> None:
+    flow = Flow(record(terms=LEAST))
+    flow.hear(claimed(ClaimKind.HELD, 3), ReleaseAnswered(keys=[1], owns=[True]))
+    [retry] = flow.hear(claimed(ClaimKind.RECOVER, 4))
+    assert isinstance(retry, StoreRetry)
+    assert retry.deaths == 2
 
 
 def test_an_overtaken_mark_completes_nothing_and_asks_the_ledger_again() -> None:

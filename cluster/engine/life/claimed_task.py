@@ -115,6 +115,7 @@ class ClaimedTask:
     is_stopped: bool = False  # while RUNNING: it was told to end
     is_claiming: bool = False  # while RUNNING: the claim of a run that began without one is under way
     is_unwanted: bool = False  # it is being cancelled
+    is_orphaned: bool = False  # while RELEASING: the answer to this claim was lost
     is_superseded: bool = False  # of a run without a claim: another has the key by now
     pending: Ended | bytes | None = None  # the run ended before that claim was answered: how; bytes: a result
     doubles: list[Record] = field(default_factory=list)  # further records of the key

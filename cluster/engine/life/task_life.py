@@ -278,6 +278,7 @@ class TaskLife:
             self._steps.fail(task)
         else:
             self._steps.release(task)
+            task.is_orphaned = task.state is State.RELEASING
 
     def _claimed_while_running(self, task: ClaimedTask, word: tuple[ClaimAnswer, bool]) -> None:
         """Of a run that began without a claim. Three answers make it a claimed one; it was at-least-once, so it may go on."""
@@ -332,7 +333,9 @@ class TaskLife:
             self._steps.claim_again(task)
 
     def _released(self, task: ClaimedTask, _: None) -> None:
-        self._steps.requeue(task)
+        # The lost answer may have been a recovery. Giving the record back would forget the node deaths before it.
+        is_orphaned, task.is_orphaned = task.is_orphaned, False
+        (self._steps.claim_again if is_orphaned else self._steps.requeue)(task)
 
     def _doubted(self, task: ClaimedTask, is_doubted: bool) -> None:
         if is_doubted:
