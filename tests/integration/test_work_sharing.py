@@ -1,0 +1,99 @@
+"""Any node with room runs any task that it has a handler for. The tests share real nodes of different sizes."""
+
+from __future__ import annotations
+
+import os
+import signal
+import zlib
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from quorate.cluster.values.topics import PARTITIONS
+from tests.integration.queued_cluster import VOTERS, WITHIN_S, QueuedCluster
+from tests.integration.test_steering import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+
+WORKERS = (1, 1, 1, 7, 1, 1, 1)
+LONG_SLOTS = {"node1": 1, "node2": 1, "node3": 1, "node4": 6}  # node4 keeps one worker for short tasks
+JOINING = {"node5": 1, "node6": 1, "node7": 1}
+SLOTS = sum(LONG_SLOTS.values())
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[QueuedCluster]:
+    made = QueuedCluster(tmp_path_factory.mktemp("sharing"), kafka, WORKERS)
+    try:
+        made.start(*LONG_SLOTS)
+        yield made
+    finally:
+        made.close()
+
+
+@pytest.fixture
+def cluster(shared: QueuedCluster) -> QueuedCluster:
+    shared.reset()
+    return shared
+
+
+def occupy(cluster: QueuedCluster, slots: int) -> list[int]:
+    """Start this many tasks that run until the gate opens."""
+    keys = cluster.submit("job", slots, gate=str(cluster.gate))
+    cluster.await_starts(keys, slots)
+    return keys
+
+
+def test_no_task_waits_behind_a_long_one_while_any_worker_is_idle(cluster: QueuedCluster) -> None:
+    long = occupy(cluster, SLOTS - 1)
+    cluster.finish(cluster.submit("job", 48))
+    cluster.gate.touch()
+    cluster.finish(long)
+
+
+def test_the_largest_node_runs_most_tasks(cluster: QueuedCluster) -> None:
+    keys = cluster.submit("job", 10 * SLOTS, gate=str(cluster.gate), seconds=0.3)
+    cluster.await_starts(keys, SLOTS)
+    assert Counter(start.node for start in cluster.starts(keys)) == LONG_SLOTS
+    cluster.gate.touch()
+    cluster.finish(keys)
+    assert sum(start.node == "node4" for start in cluster.starts(keys)) > len(keys) / 2
+
+
+@pytest.mark.parametrize("node", ["node3", "node4"], ids=["voter", "non-voting"])
+@pytest.mark.parametrize("size", [10, 500_000], ids=["small", "large"])
+def test_tasks_reach_the_only_node_with_their_handler(cluster: QueuedCluster, node: str, size: int) -> None:
+    handler, payload = f"only_on_{node}", os.urandom(size)
+    [borrowed], [reread] = cluster.counted("borrowed", node), cluster.counted("reread_bytes", node)
+    keys = cluster.submit(handler, 24, payload=payload)
+    cluster.finish(keys)
+    assert {start[1:] for start in cluster.starts(keys)} == {(node, zlib.crc32(payload))}
+    assert cluster.counted("borrowed", node)[0] > borrowed
+    # Large arguments come from Kafka, so that they do not delay Raft's messages.
+    assert (cluster.counted("reread_bytes", node)[0] - reread >= size) == (size > 10)
+
+
+def test_no_task_starts_twice_when_nodes_join_drain_and_stop(cluster: QueuedCluster) -> None:
+    # Given that every worker is busy and more tasks wait
+    keys = occupy(cluster, SLOTS) + cluster.submit("job", 30, gate=str(cluster.gate))
+    # When nodes join, each of them gets work, although there are more nodes than partitions
+    cluster.start(*JOINING)
+    cluster.await_starts(keys, SLOTS + len(JOINING))
+    assert Counter(start.node for start in cluster.starts(keys)) == LONG_SLOTS | JOINING
+    assert len(WORKERS) > PARTITIONS
+    # When one owner is drained and gets its partitions back, and an owner and a borrower are told to stop
+    drained = f"node:{cluster.nodes['node1']['peer']}"
+    cluster.client.pause(drained)
+    until(lambda: not cluster.owned("node1"), "the drained node has handed over")
+    cluster.client.resume(drained)
+    until(lambda: all(len(cluster.owned(name)) == 2 for name in VOTERS), "it has its share again")
+    stopping = ("node2", "node5")
+    for name in stopping:
+        os.kill(cluster.local.start_node(name), signal.SIGTERM)
+    until(lambda: len(cluster.owned("node1") | cluster.owned("node3")) == PARTITIONS, "the others own all partitions")
+    cluster.finish(cluster.submit("mail", 48))
+    # Then
+    cluster.gate.touch()
+    cluster.finish(keys)
+    assert [cluster.local.await_end(name, timeout_s=WITHIN_S) for name in stopping] == [0, 0]
