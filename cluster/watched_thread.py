@@ -39,3 +39,38 @@ class WatchedThread:
             self._run()
         except BaseException as error:
             self._failed(error)
+
+
+class OnDemandThread:
+    """A watched thread that exists only while it has work. `run` returns when it is idle or `stopping` is set."""
+
+    def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
+        self._name, self._run, self._failed = name, run, failed
+        self.stopping, self._lock = threading.Event(), threading.Lock()
+        self._thread: WatchedThread | None = None
+        self._is_wanted = False
+
+    def start(self) -> None:
+        """Call `run` soon, or once more if it is running now. Any thread may call this, any number of times."""
+        with self._lock:
+            self._is_wanted = True
+            if self._thread is None:
+                thread = WatchedThread(self._name, self._run_while_wanted, self._failed)
+                thread.start()
+                self._thread = thread
+
+    def stop(self, timeout_s: float = STOP_S) -> None:
+        self.stopping.set()
+        with self._lock:
+            thread = self._thread
+        if thread is not None:
+            thread.stop(timeout_s)
+
+    def _run_while_wanted(self) -> None:
+        while True:
+            with self._lock:
+                if not self._is_wanted:
+                    self._thread = None
+                    return
+                self._is_wanted = False
+            self._run()

@@ -104,11 +104,16 @@ class Parts:
         has_legacy = has_legacy_topics(settings)
         self._upgrade = upgrade = Upgrade(keys, core.version, has_legacy and may_have_old_nodes(settings), failed)
 
-        # Producers for bulk submits, for single submits, and for records that all replicas must acknowledge.
-        producer = TaskProducer(kafka, acks=settings.acks, name="tasks")
+        # Producers for single submits, for bulk submits, and for records that all replicas must acknowledge.
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
+        producer = TaskProducer(kafka, acks=settings.acks, name="tasks", counts_from=prompt)
         safe = TaskProducer(kafka, acks="all", name="results")
         self._producers = (producer, prompt, safe)
+
+        # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
+        self._owner = TopicsOwner(
+            settings, keys, safe, confirmed=self._begin_upkeep, begin=self._begin_to_read, failed=failed
+        )
 
         # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
         notes = RunNotes(is_kept=settings.history_mb > 0)
@@ -121,7 +126,9 @@ class Parts:
             others=others,
             cancels=core.cancels,
         )
-        self._scanner = scanner = LogScanner(kafka, prefix, core.inbox, flushes, producer=safe, failed=failed)
+        self._scanner = scanner = LogScanner(
+            kafka, prefix, core.inbox, flushes, producer=safe, failed=failed, monitor=self._owner.monitor
+        )
         self._flow = flow = FlowThread(context, scanner, safe, core.inbox, notes, failed=failed)
         self._delayer = Delayer(
             kafka, prefix, safe, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
@@ -147,11 +154,6 @@ class Parts:
             failed=failed,
         )
 
-        # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
-        self._owner = TopicsOwner(
-            settings, keys, safe, confirmed=self._begin_upkeep, begin=self._begin_to_read, failed=failed
-        )
-
         # Requests of applications and operators.
         submits = Submits(
             prefix,
@@ -168,7 +170,7 @@ class Parts:
             writes_task_log=upgrade.writes_task_log,
             may_draw=self._owner.is_ours.wait,
         )
-        self._history = TaskHistory(kafka, prefix, producer, notes, node=settings.name, is_kept=settings.history_mb > 0)
+        self._history = TaskHistory(kafka, prefix, prompt, notes, node=settings.name, is_kept=settings.history_mb > 0)
         delays = DelayLookup(kafka, prefix)
         dead = DeadTasks(kafka, prefix, keys, self._results, submits, safe)
         stored = StoredTasks(kafka, prefix)
@@ -243,7 +245,7 @@ class Parts:
         settled = SettledRecords(
             kafka, dead_topic(prefix), outcome_of=ledger.outcome_of, is_settled=self._results.is_settled
         )
-        self._topics = TopicChores(settings, keys, settled, failed=failed)
+        self._topics = TopicChores(settings, keys, settled, self._owner, failed=failed)
         backlog = Backlog(
             submits,
             others,
@@ -252,6 +254,7 @@ class Parts:
             lane_for=lane_for,
             partition_count=lambda: scanner.task_partitions,
         )
+        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)
         self._housekeeping = Housekeeping(
             settings,
             limits,
@@ -263,6 +266,8 @@ class Parts:
             backlog,
             self._topics,
             chores=(
+                self._totals.look,
+                lambda: self._scheduler.look() if self._owner.is_ours.is_set() else None,
                 self._drain.look,
                 doubts.watch,
                 delays.forget,
@@ -275,19 +280,18 @@ class Parts:
             failed=failed,
         )
 
-        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)
         self._tenants = TenantLeases(flow, keys, failed=failed)
 
     def start(self) -> None:
         self.is_started = True
         self._drain.look()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._keeper)
-        for part in (self._upgrade, self._housekeeping, self._totals, self._tenants, self._owner):
+        for part in (self._upgrade, self._housekeeping, self._tenants, self._owner):
             part.start()
 
     def _begin_upkeep(self) -> None:
         """Start the parts that change topic settings, or delete or write records."""
-        for part in (self._results, self._topics, self._scheduler):
+        for part in (self._results, self._topics):
             part.start()
 
     def _begin_to_read(self, lost_below: int) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
 from quorate.cluster.node.answers import NodeAnswers
 from quorate.cluster.rpc import quorate_pb2_grpc, wire
+from quorate.cluster.server.call_threads import CallThreads
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
@@ -39,7 +39,7 @@ class ApiServer:
         await_majority: Callable[[float], None] | None = None,
     ) -> None:
         self._address, self._guard = address, guard or Guard()
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="quorate-api")
+        self._threads = CallThreads(THREADS)
         self._server = grpc.server(self._threads, options=OPTIONS, interceptors=self._guard.interceptors)
         self._servicer = Servicer(api, await_majority)
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
@@ -56,7 +56,7 @@ class ApiServer:
         except RuntimeError:
             port = 0
         if port == 0:
-            self._threads.shutdown(wait=False)
+            self._threads.shutdown()
             raise SettingsError(
                 f"--api {self._address} cannot be bound: the port is in use or the host is not a local address; "
                 "choose another --api"
@@ -70,4 +70,4 @@ class ApiServer:
         if self._submits is not None:
             self._submits.stop()
         self._server.stop(grace_s).wait(grace_s + 1.0)
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._threads.shutdown()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import queue
 import time
 
 import pytest
@@ -29,9 +30,10 @@ def test_what_was_dealt_with_is_deleted_up_to_the_first_open_one(kafka: str, top
     records = [(encode_key(DONE), encode_dead("it failed", task)), (encode_key(DONE), settled)]
     records += [(encode_key(key), encode_dead("it failed", task)) for key in (SUCCEEDED, OPEN, BEHIND)]
     producer = TaskProducer(kafka, acks="all", name="test")
+    answers: queue.SimpleQueue[list[tuple[int, str | None]]] = queue.SimpleQueue()
     for record in records:  # one after another, so that they keep their order
-        producer.send(topic, [record], lambda _: None, chosen=0)
-        producer._producer.flush(WITHIN_S)
+        producer.send(topic, [record], answers.put, chosen=0)
+        assert answers.get(timeout=WITHIN_S) == [(0, None)]
     producer.stop()
     # When
     sweeper = SettledRecords(

@@ -6,6 +6,8 @@ Three threads have one consumer each, so that none waits for another's requests:
 - `log-rereader` reads ranges on request (`rereading.py`).
 - `log-keeper`, in this file, watches the topics, opens partitions (`opening.py`), commits and writes checkpoints
   (`saving.py`), and deletes finished records.
+
+An idle node has neither the rereader nor the keeper's consumer.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import ASK_S, Opener
@@ -44,7 +47,9 @@ RETRY_S = 0.25
 PROBE_EVERY_S = 2.0  # asks about the task topic only
 LIST_EVERY_S = 30.0  # lists all topics
 TROUBLE_AFTER_S = 6.0
-DELETER_KEPT_S = 20.0  # its requests are asynchronous
+KEEPER_IDLE_S = 5.0
+MONITOR_WAIT_S = 0.1
+MONITOR_ASK_S = 0.5  # the heartbeat waits meanwhile
 STOP_S = 2.0
 
 _log = logging.getLogger(__name__)
@@ -61,6 +66,7 @@ class LogScanner:
         producer: Writes checkpoints. It must use `acks=all`.
         failed: Called with the exception if one of the threads dies.
         kept_s: How long records stay in Kafka after their offset was committed.
+        monitor: A client with which to watch the topics while idle. Without it, the keeper's consumer stays open.
 
     Attributes:
         partition_count: The largest partition count of these topics and the near delay tier, or 0 while unknown.
@@ -76,7 +82,9 @@ class LogScanner:
         producer: TaskProducer,
         failed: Callable[[BaseException], None],
         kept_s: float = KEPT_S,
+        monitor: SharedConsumer | None = None,
     ) -> None:
+        self._monitor = monitor
         self._kafka, self._flushes, self._producer = KafkaAccess.of(kafka), flushes, producer
         self._topic = self._group = tasks_topic(prefix)
         self._topics, self._near_tier = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
@@ -87,7 +95,7 @@ class LogScanner:
         self._retry_s: dict[PartitionId, float] = {}  # for partitions that could not be opened
         self._checkpoints = 0
         self._completed = CompletedRecords(kept_s)
-        self._deleter: tuple[RecordDeleter, float] | None = None  # with the time of its last use
+        self._deleter = RecordDeleter(self._kafka)
         self._wake = threading.Event()
         self._refusals = Refusals(self._kafka, log_refusal)
         self._scan_errors, self._keeper_errors = ReaderErrors(self._topic), ReaderErrors(self._topic)
@@ -99,8 +107,8 @@ class LogScanner:
         self._threads = self._keeper, self._scanner, self._rereader.thread
 
     def start(self) -> None:
-        for thread in self._threads:
-            thread.start()
+        self._keeper.start()
+        self._scanner.start()
 
     def stop(self) -> None:
         """Save the remaining progress and end the threads, within a few seconds."""
@@ -154,33 +162,64 @@ class LogScanner:
                 self._scan.step(consumer)
 
     def _run_keeper(self) -> None:
-        callbacks = {"on_commit": self._on_commit, "error_cb": self._refusals}
-        with closing(assigned_consumer(self._kafka, self._group, RANGE_PROPERTIES | callbacks)) as consumer:
-            opener = Opener(self._kafka, self._group, consumer)
-            while not self._keeper.stopping.is_set():
-                self._wake.clear()
-                self._watch_topics(consumer)
-                is_opening = self._open_partitions(opener)
-                is_saving = self._save(consumer)
-                self._delete_finished()
-                wait_s = RETRY_S if is_opening else self._probe_s - time.monotonic()
-                if not self._keeper.stopping.is_set():
-                    self._wake.wait(BUSY_S if is_saving else wait_s)
-            deadline = time.monotonic() + STOP_S
-            while self._save(consumer) and time.monotonic() < deadline:
-                time.sleep(BUSY_S)
+        properties = RANGE_PROPERTIES | {"on_commit": self._on_commit, "error_cb": self._refusals}
+        while not self._keeper.stopping.is_set():
+            with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
+                self._keep(consumer)
+            self._rest()
+        if self._has_unsaved():  # progress arrived just before the stop
+            with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
+                self._keep(consumer)
 
-    def _watch_topics(self, consumer: Consumer) -> None:
+    def _keep(self, consumer: Consumer) -> None:
+        """Work until the keeper stops, or has had nothing to do for a while."""
+        opener, busy_s = Opener(self._kafka, self._group, consumer), time.monotonic()
+        while not self._keeper.stopping.is_set():
+            self._wake.clear()
+            self._watch_topics(consumer, ASK_S)
+            is_opening = self._open_partitions(opener)
+            is_saving = self._save(consumer)
+            self._delete_finished()
+            if is_opening or is_saving or self._monitor is None or self._outage is not None:
+                busy_s = time.monotonic()
+            elif time.monotonic() >= busy_s + KEEPER_IDLE_S:
+                return
+            wait_s = RETRY_S if is_opening else self._probe_s - time.monotonic()
+            if not self._keeper.stopping.is_set():
+                self._wake.wait(BUSY_S if is_saving else wait_s)
+        deadline = time.monotonic() + STOP_S
+        while self._save(consumer) and time.monotonic() < deadline:
+            time.sleep(BUSY_S)
+
+    def _rest(self) -> None:
+        """Watch the topics with the monitor. Return on any wake-up, change or error, or when a commit is due."""
+        while self._monitor is not None and not self._keeper.stopping.is_set():
+            if self._wake.wait(self._probe_s - time.monotonic()):
+                return
+            counts = self._counts
+            try:
+                with self._monitor.use(MONITOR_WAIT_S) as consumer:
+                    self._watch_topics(consumer, MONITOR_ASK_S)
+            except KafkaException:
+                return
+            if self._outage is not None or self._counts != counts or self._has_unsaved():
+                return
+            self._delete_finished()
+
+    def _has_unsaved(self) -> bool:
+        return any(log.saved.is_due(time.monotonic()) for log in self._owned.logs.values())
+
+    def _watch_topics(self, consumer: Consumer, timeout_s: float) -> None:
         """Check that Kafka answers, and follow the creation, growth and deletion of topics."""
         now = time.monotonic()
         if now < self._probe_s:
             return
         self._probe_s = now + PROBE_EVERY_S
         try:
-            topic = consumer.list_topics(self._topic, timeout=ASK_S).topics[self._topic]
+            topic = consumer.list_topics(self._topic, timeout=timeout_s).topics[self._topic]
             is_changed = len(topic.partitions) != self._counts.get(self._topic, 0) or self._scan.missing.is_set()
             if is_changed or now >= self._list_s:
-                self._list_topics(consumer)
+                self._list_topics(consumer, timeout_s)
                 self._list_s = now + LIST_EVERY_S
         except KafkaException:
             why = f"no Kafka broker answers at {self._kafka}"
@@ -192,9 +231,9 @@ class LogScanner:
         self._outage = now if self._outage is None else self._outage[0], why
         self._probe_s = time.monotonic() + RETRY_S
 
-    def _list_topics(self, consumer: Consumer) -> None:
+    def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
         self._scan.missing.clear()
-        found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=ASK_S).topics.items()}
+        found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=timeout_s).topics.items()}
         self._counts = {name: found[name] or self._counts.get(name, 0) for name in self._topics if name in found}
         self.partition_count = max([found.get(self._near_tier, 0), *self._counts.values()])
         for (topic, number), log in self._owned.logs.items():
@@ -279,11 +318,8 @@ class LogScanner:
         verified = [log for log in self._owned.logs.values() if log.anchor is None]
         committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
         old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
-        if old:
-            self._deleter = RecordDeleter(self._kafka) if self._deleter is None else self._deleter[0], now
-            self._deleter[0].delete_below(old)
-        elif self._deleter is not None and now >= self._deleter[1] + DELETER_KEPT_S:
-            self._deleter = None
+        self._deleter.delete_below(old)
+        self._deleter.close_if_idle()
 
 
 def _checkpoint_answered(log: OwnedLog, answers: list[Answer]) -> None:

@@ -16,7 +16,7 @@ from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.log_events import Fetched, LogInbox, Reread
 from quorate.cluster.values.log_record import group_records
 from quorate.cluster.values.records import PartitionId
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import OnDemandThread
 
 RANGE_PROPERTIES = {
     "fetch.wait.max.ms": 5,  # the next range waits for the fetch that is in flight
@@ -115,7 +115,7 @@ class RangeReader:
 
 
 class Rereader:
-    """Answers `Reread` requests in order, in its own thread. Its consumer exists only while requests arrive."""
+    """Answers `Reread` requests in order, in a thread that, like its consumer, exists only while requests arrive."""
 
     def __init__(
         self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Callable[[BaseException], None]
@@ -125,7 +125,7 @@ class Rereader:
         self._reader: RangeReader | None = None
         self._is_stale = False
         self.read_bytes = 0
-        self.thread = WatchedThread("log-rereader", self._run, failed)
+        self.thread = OnDemandThread("log-rereader", self._run, failed)
 
     def reread(self, request: Reread) -> None:
         """Queue a request. Any thread."""
@@ -133,6 +133,7 @@ class Rereader:
             self._inbox.put(Fetched(request, (), request.first))
         else:
             self._requests.put((request, time.monotonic() + ANSWER_WITHIN_S))
+            self.thread.start()
 
     def drop_read_ahead(self) -> None:
         """Do not answer further requests from records that were fetched before a truncation. Any thread."""
@@ -143,7 +144,7 @@ class Rereader:
 
     def _run(self) -> None:
         try:
-            while not (self.thread.stopping.is_set() and self._requests.empty()):
+            while not self._requests.empty() or (self._reader is not None and not self.thread.stopping.is_set()):
                 if (queued := self._next_request()) is not None:
                     self._inbox.put(self._answer(*queued))
         finally:
@@ -156,7 +157,8 @@ class Rereader:
                     return self._requests.get(timeout=idle_s)
                 except queue.Empty:
                     give_up()
-        return self._requests.get()
+            return None
+        return self._requests.get_nowait()
 
     def _answer(self, request: Reread, deadline: float) -> Fetched:
         records: list[Message] = []

@@ -119,6 +119,10 @@ class SavedProgress:
         with self._lock:
             return bool(self._flushing) or self._confirmed != self._wanted()
 
+    def is_due(self, now: float) -> bool:
+        """Return whether there is progress to save, or the commit has to be refreshed."""
+        return self.is_busy or now >= self._sent_s + REFRESH_S
+
     def is_released(self, now: float) -> bool:
         """Return whether the last progress has been saved, or has taken too long."""
         with self._lock:

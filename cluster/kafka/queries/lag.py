@@ -10,23 +10,32 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import Place, committed_of, silent_client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
 PARTITIONS_EVERY_S = 60.0  # partitions may be added by hand; a topic that was made later must be found
+MONITOR_S = 0.5
 
 
 class LagReader:
-    """Compares the offsets of one group with the ends of those `topics` that exist. It is not thread-safe."""
+    """Compares the offsets of one group with the ends of those `topics` that exist. It is not thread-safe.
 
-    def __init__(self, kafka: KafkaAccess | str, group: str, topics: Sequence[str]) -> None:
-        self._topics = topics
-        self._client = silent_client(KafkaAccess.of(kafka), group)
+    While there is no lag, `monitor` is enough to see that nothing was written, and the reader closes its own client.
+    """
+
+    def __init__(
+        self, kafka: KafkaAccess | str, group: str, topics: Sequence[str], monitor: SharedConsumer | None = None
+    ) -> None:
+        self._topics, self._monitor = topics, monitor
+        self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), group))
         self._places: list[Place] = []
         self._places_until = 0.0
         self.committed: dict[Place, int] = {}  # as of the last `read`, as are
@@ -38,27 +47,39 @@ class LagReader:
 
     def read(self, timeout_s: float = 5.0) -> dict[str, int]:
         """Return the number of uncommitted records by topic. Raises `Unavailable`."""
+        if self._is_still_empty():
+            self._client.close_if_idle()
+            return dict.fromkeys(self._topics, 0)
         try:
-            self._find_places(timeout_s)
-            # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
-            parts = committed_of(self._client, [TopicPartition(*place) for place in self._places], timeout_s)
-            committed = self.committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
-            ends = self.ends = offsets_at(self._client, self._places, OFFSET_END, timeout_s)
-            never = [place for place, end in ends.items() if place not in committed and end > 0]
-            begins = offsets_at(self._client, never, OFFSET_BEGINNING, timeout_s) if never else {}
+            with self._client.use(timeout_s) as client:
+                self._find_places(client, timeout_s)
+                # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
+                parts = committed_of(client, [TopicPartition(*place) for place in self._places], timeout_s)
+                committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
+                ends = offsets_at(client, self._places, OFFSET_END, timeout_s)
+                never = [place for place, end in ends.items() if place not in committed and end > 0]
+                begins = offsets_at(client, never, OFFSET_BEGINNING, timeout_s) if never else {}
         except KafkaException as error:
             self._places_until = 0.0
             raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
+        self.committed, self.ends = committed, ends
         self.open = {place: max(0, end - committed.get(place, begins.get(place, end))) for place, end in ends.items()}
         lags = dict.fromkeys(self._topics, 0)
         for (topic, _), records in self.open.items():
             lags[topic] += records
         return lags
 
-    def _find_places(self, timeout_s: float) -> None:
+    def _is_still_empty(self) -> bool:
+        if self._monitor is not None and self.open and not any(self.open.values()):
+            with suppress(KafkaException, Unavailable), self._monitor.use(MONITOR_S) as client:
+                self._find_places(client, MONITOR_S)
+                return offsets_at(client, self._places, OFFSET_END, MONITOR_S) == self.ends
+        return False
+
+    def _find_places(self, client: Consumer, timeout_s: float) -> None:
         now = time.monotonic()
         if now >= self._places_until:
-            self._places = partitions_in(self._client, self._topics, timeout_s)
+            self._places = partitions_in(client, self._topics, timeout_s)
             self._places_until = now + PARTITIONS_EVERY_S
 
 
@@ -67,13 +88,10 @@ class TopicEnds:
 
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
-        self._handle = silent_client(KafkaAccess.of(kafka), "unused")
+        self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), "unused"))
+        self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
         self._places: list[Place] = []
         self._places_until = 0.0
-
-    def close(self) -> None:
-        """Call this only when no thread is reading."""
-        self._handle.close()
 
     def read(self, timeout_s: float = 2.0) -> dict[Place, int]:
         """Raises `Unavailable`."""
@@ -85,14 +103,15 @@ class TopicEnds:
 
     def _read(self, which: int, timeout_s: float) -> dict[Place, int]:
         try:
-            now = time.monotonic()
-            if now >= self._places_until:
-                places = partitions_in(self._handle, self._topics, timeout_s)
-                if missing := set(self._topics) - {topic for topic, _ in places}:
-                    # One that another node has just made: "nothing stands there" would be believed.
-                    raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
-                self._places, self._places_until = places, now + PARTITIONS_EVERY_S
-            return offsets_at(self._handle, self._places, which, timeout_s)
+            with self._client.use(timeout_s) as client:
+                now = time.monotonic()
+                if now >= self._places_until:
+                    places = partitions_in(client, self._topics, timeout_s)
+                    if missing := set(self._topics) - {topic for topic, _ in places}:
+                        # One that another node has just made: "nothing stands there" would be believed.
+                        raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
+                    self._places, self._places_until = places, now + PARTITIONS_EVERY_S
+                return offsets_at(client, self._places, which, timeout_s)
         except KafkaException as error:
             raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
 

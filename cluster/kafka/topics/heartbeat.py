@@ -14,9 +14,11 @@ import time
 import zlib
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import committed_of
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
@@ -34,12 +36,17 @@ _log = logging.getLogger(__name__)
 
 
 class Heartbeat:
-    """The heartbeat of one node. `node` identifies it across restarts."""
+    """The heartbeat of one node. `node` identifies it across restarts.
+
+    Attributes:
+        client: The heartbeat's client. Other threads may use it for requests that time out within about a second.
+    """
 
     def __init__(
         self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Callable[[BaseException], None]
     ) -> None:
-        self._kafka, self._group, self._id = kafka, owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
+        self._group, self._id = owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
+        self.client = SharedConsumer(partial(_client, kafka, self._group))
         self._first_seen: dict[str, float] = {}  # by entry of another node
         self._thread = WatchedThread("heartbeat", self._run, failed)
         self.start = self._thread.start
@@ -51,18 +58,19 @@ class Heartbeat:
         self._thread.stop(ASK_S)
 
     def _run(self) -> None:
-        with closing(_client(self._kafka, self._group)) as client:
+        with closing(self.client):
             failures = 0
             while not self._thread.stopping.is_set():
                 try:
-                    self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
+                    with self.client.use(ASK_S) as client:
+                        self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
                     failures = 0
                 except KafkaException as error:
                     failures += 1
                     if failures == SILENCE_S // BEAT_EVERY_S:
                         _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())
                 self._thread.stopping.wait(BEAT_EVERY_S)
-            with suppress(KafkaException):
+            with suppress(KafkaException), self.client.use(ASK_S) as client:
                 self._commit(client, [])
 
     def _commit(self, client: Consumer, own: list[str]) -> None:

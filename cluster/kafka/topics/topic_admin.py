@@ -38,6 +38,7 @@ LEADERS_EVERY_S = 60.0
 LEADERS_S = 0.5  # to wait for Kafka's answer; what is not deleted now is deleted later
 LEADERS_MAX_S = 4.0  # where that was too short
 DELETED_S = 8.0
+DELETER_KEPT_S = DELETED_S + 2.0  # requests are asynchronous, so the client must outlive them
 AGAIN_S = 0.1
 SEGMENTS = 8
 SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka takes no less
@@ -190,15 +191,28 @@ class RecordDeleter:
     moment (seen with librdkafka 2.16.0; see `lag.py`). It forgets leaders after 15 minutes."""
 
     def __init__(self, kafka: KafkaAccess | str) -> None:
-        self._admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
+        self._kafka = KafkaAccess.of(kafka)
+        self._admin: AdminClient | None = None
+        self._used_s = 0.0
         self._led: set[tuple[str, int]] = set()
         self._look_at, self._patience_s = 0.0, LEADERS_S
 
     def delete_below(self, offsets: Mapping[tuple[str, int], int]) -> None:
-        """Of (topic, partition). Does not wait for it."""
+        """Start deleting the records of each (topic, partition) below its offset, without waiting for the result."""
         if offsets and self.knows_leaders(offsets, self._patience_s):
             with contextlib.suppress(KafkaException):
                 self.start(offsets, DELETED_S)
+
+    def close_if_idle(self) -> None:
+        """Drop the Kafka client once its requests are over. The next deletion creates another."""
+        if self._admin is not None and time.monotonic() >= self._used_s + DELETER_KEPT_S:
+            self._admin, self._led = None, set()  # a new client knows no leaders
+
+    def _client(self) -> AdminClient:
+        if self._admin is None:
+            self._admin = AdminClient(self._kafka.client({"log_level": 0}))
+        self._used_s = time.monotonic()
+        return self._admin
 
     def knows_leaders(self, places: Collection[tuple[str, int]], timeout_s: float) -> bool:
         """Of all these. Asks Kafka once a minute, and sooner when one is missing."""
@@ -206,7 +220,7 @@ class RecordDeleter:
         if now >= self._look_at or not self._led.issuperset(places):
             self._look_at = now + LEADERS_EVERY_S
             try:
-                found = self._admin.list_topics(timeout=max(0.0, timeout_s)).topics
+                found = self._client().list_topics(timeout=max(0.0, timeout_s)).topics
             except KafkaException:
                 self._led, self._patience_s = set(), min(2 * self._patience_s, LEADERS_MAX_S)
                 return False
@@ -221,7 +235,7 @@ class RecordDeleter:
     def start(self, offsets: Mapping[tuple[str, int], int], timeout_s: float) -> dict[TopicPartition, Future[Any]]:
         """Only when the leaders are known. Raises `KafkaException`."""
         asked = [TopicPartition(topic, number, offset) for (topic, number), offset in offsets.items()]
-        return self._admin.delete_records(asked, request_timeout=timeout_s, operation_timeout=timeout_s)
+        return self._client().delete_records(asked, request_timeout=timeout_s, operation_timeout=timeout_s)
 
 
 def _created_on_first_use(admin: AdminClient, topic: str, timeout_s: float) -> bool:

@@ -23,6 +23,7 @@ QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the library waits so long for more records: thrice the rate when many are sent
 PROMPT_LINGER_MS = 0.0  # when a caller waits for one: a third of the time until it has started elsewhere
+IDLE_S = 10.0  # after this, an on-demand producer closes its client
 TOPICS_EVERY_S = 60.0  # partitions may be added by hand
 TOPICS_WITHIN_S = 1.0  # acknowledgments are delayed by this long when no broker answers
 TOPIC_WITHIN_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
@@ -55,10 +56,20 @@ class TaskProducer:
     A record may be stored twice after a lost answer: two records of one key are one task. The library's idempotent producer would avoid
     that, and lose records: when a leader refuses one request and takes the next, it says that both are stored. It relies on the broker to
     refuse the next as well, and a broker takes any first number of a producer that it does not know.
+
+    With `counts_from`, the producer uses the partition counts of that producer, and has a client and a thread only
+    while it is in use.
     """
 
     def __init__(
-        self, kafka: KafkaAccess | str, *, acks: str, name: str, linger_ms: float = LINGER_MS, timeout_s: float = 30.0
+        self,
+        kafka: KafkaAccess | str,
+        *,
+        acks: str,
+        name: str,
+        linger_ms: float = LINGER_MS,
+        timeout_s: float = 30.0,
+        counts_from: TaskProducer | None = None,
     ) -> None:
         own = QUIET | {
             "acks": acks,
@@ -70,16 +81,19 @@ class TaskProducer:
             "partitioner": "murmur2_random",
         }
         access = KafkaAccess.of(kafka)
-        self._producer = Producer(access.client(own | {"error_cb": Refusals(access, log_refusal)}))
-        self._partitions: dict[str, int] = {}  # the partition count in use for each topic
+        self._config, self._name = access.client(own | {"error_cb": Refusals(access, log_refusal)}), name
+        self._is_on_demand = counts_from is not None
+        self._partitions: dict[str, int] = {} if counts_from is None else counts_from._partitions  # the counts in use
         self._seen: dict[str, int] = {}  # the counts that Kafka reported last
         self._held: list[_Held] = []
         self._held_records, self._held_lock = 0, threading.Lock()
         self._timeout_s, self._patience_s = timeout_s, TOPICS_WITHIN_S
         self._answered: set[_Sent] = set()  # of the poll that runs; only its thread touches it
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._poll, name=f"{name}-producer", daemon=True)
-        self._thread.start()
+        self._running: tuple[Producer, threading.Thread] | None = None
+        self._senders, self._used_s, self._lock = 0, 0.0, threading.Lock()
+        if not self._is_on_demand:
+            self._open()
 
     def send(
         self,
@@ -96,6 +110,26 @@ class TaskProducer:
             on_answers: Receives one answer per record, in one call or several.
             chosen: The partition, or None to derive it from each key.
         """
+        try:
+            with self._lock:
+                producer = self._open()
+                self._senders += 1
+        except KafkaException as error:
+            return on_answers([(place, _reason(error)) for place in range(len(records))])
+        try:
+            self._send(producer, topic, records, on_answers, chosen)
+        finally:
+            with self._lock:
+                self._senders, self._used_s = self._senders - 1, time.monotonic()
+
+    def _send(
+        self,
+        producer: Producer,
+        topic: str,
+        records: Sequence[Record],
+        on_answers: Callable[[list[Answer]], None],
+        chosen: int | None,
+    ) -> None:
         together, partitions = keys_together(topic), self._partitions.get(topic, 0)
         if not partitions and chosen is None and any(len(key) == KEY_BYTES for key, _ in records):
             return self._hold(_Held(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
@@ -110,7 +144,7 @@ class TaskProducer:
         refused: list[Answer] = []
         for partition, (places, messages) in batches.items():
             try:
-                queued = self._producer.produce_batch(topic, messages, partition=partition)
+                queued = producer.produce_batch(topic, messages, partition=partition)
             except (BufferError, KafkaException) as error:
                 refused += [(place, _reason(error)) for place in places]
                 continue
@@ -152,26 +186,44 @@ class TaskProducer:
 
     def stop(self, timeout_s: float = 5.0) -> None:
         self._stopping.set()
-        self._thread.join(timeout_s)
-        self._send_held(min(timeout_s, TOPICS_WITHIN_S), math.inf)
-        self._producer.flush(timeout_s)
-        self._hand_over()
-
-    def _poll(self) -> None:
-        look_at = 0.0
-        while not self._stopping.is_set():
-            if time.monotonic() >= look_at:
-                look_at = time.monotonic() + TOPICS_EVERY_S
-                self._look_at_topics()
-            if self._held:
-                self._send_held(self._patience_s, time.monotonic())
-            self._producer.poll(0.1)
+        if (running := self._running) is not None:
+            producer, thread = running
+            thread.join(timeout_s)
+            self._send_held(producer, min(timeout_s, TOPICS_WITHIN_S), math.inf)
+            producer.flush(timeout_s)
             self._hand_over()
 
-    def _look_at_topics(self) -> None:
+    def _open(self) -> Producer:
+        if self._running is None:
+            producer = Producer(self._config)
+            thread = threading.Thread(target=self._poll, args=(producer,), name=f"{self._name}-producer", daemon=True)
+            thread.start()
+            self._running = producer, thread
+        return self._running[0]
+
+    def _poll(self, producer: Producer) -> None:
+        look_at = math.inf if self._is_on_demand else 0.0
+        while not self._stopping.is_set() and not (self._is_on_demand and self._close_if_idle(producer)):
+            if time.monotonic() >= look_at:
+                look_at = time.monotonic() + TOPICS_EVERY_S
+                self._look_at_topics(producer)
+            if self._held:
+                self._send_held(producer, self._patience_s, time.monotonic())
+            producer.poll(0.1)
+            self._hand_over()
+
+    def _close_if_idle(self, producer: Producer) -> bool:
+        """Give up the client if every record has been answered and none was sent for a while."""
+        with self._lock:
+            if self._senders or self._held or time.monotonic() < self._used_s + IDLE_S or len(producer):
+                return False
+            self._running = None
+            return True
+
+    def _look_at_topics(self, producer: Producer) -> None:
         """Refresh the partition counts. Added partitions are used from the second look on, when they have an owner."""
         with contextlib.suppress(KafkaException):
-            topics = self._producer.list_topics(timeout=TOPICS_WITHIN_S).topics
+            topics = producer.list_topics(timeout=TOPICS_WITHIN_S).topics
             seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
             self._partitions |= {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
             self._seen |= seen
@@ -185,14 +237,14 @@ class TaskProducer:
         if not has_room:
             held.fail(QUEUE_FULL)
 
-    def _send_held(self, timeout_s: float, now: float) -> None:
+    def _send_held(self, producer: Producer, timeout_s: float, now: float) -> None:
         """Ask for the missing partition counts. Send the held records, or fail those whose deadline is before `now`."""
         errors: dict[str, KafkaError] = {}
         with self._held_lock:
             topics = {held.topic for held in self._held} - self._partitions.keys()
         try:
             for topic in topics:
-                found = self._producer.list_topics(topic, timeout=timeout_s).topics[topic]
+                found = producer.list_topics(topic, timeout=timeout_s).topics[topic]
                 if found.partitions:
                     self._partitions[topic] = self._seen[topic] = len(found.partitions)
                 elif found.error is not None:

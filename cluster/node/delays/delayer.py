@@ -229,6 +229,7 @@ class Delayer:
         if self._leaving or now >= self._next_look:
             self._next_look = now + LOOK_EVERY_S
             self._give_up_places(now)
+            self._deleter.close_if_idle()
         if self._leaving or now >= self._next_commit:
             self._next_commit = now + COMMIT_EVERY_S
             self._commit()

@@ -26,7 +26,7 @@ from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.submitting.unique_store import CONFIRM_S, store_confirmed
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Submitted
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import PayloadError
 
@@ -60,8 +60,14 @@ class Scheduler:
         self._agenda: Agenda | None = None  # only while this node leads
         self._held: dict[str, tuple[float, str]] = {}  # name -> not before (monotonic), and why
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
-        self._thread = WatchedThread("schedules", self._run, failed)
-        self.start = self._thread.start
+        self._thread = OnDemandThread("schedules", self._run, failed)
+        self.start, self._is_needed = self._thread.start, False
+
+    def look(self) -> None:
+        """Start the thread when the cluster gets its first schedule. Call this periodically."""
+        if not self._is_needed and self._table.states():
+            self._is_needed = True
+            self.start()
 
     def stop(self, timeout_s: float = ANSWER_S) -> None:
         self._thread.stopping.set()

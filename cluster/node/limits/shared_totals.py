@@ -15,12 +15,11 @@ from quorate.cluster.engine.tables.totals import RATE, RATE_UNITS, totals_of
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
 LOOK_S = 0.05  # while there are totals
-REST_S = 0.5
 TURN_S = 2.0  # of what cannot be divided among the nodes
 
 
@@ -37,20 +36,26 @@ class SharedTotals:
         self._limits, self._executor, self._held = limits, executor, HeldShares(keys)
         self._flow = flow
         self._in_force: Mapping[str, int] = {}
-        self._thread = WatchedThread("totals", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self._thread = OnDemandThread("totals", self._run, failed)
+        self.stop = self._thread.stop
+
+    def look(self) -> None:
+        """Start the thread if the cluster has shared limits. Call this when the limits have changed."""
+        if totals_of(self._limits.state()):
+            self._thread.start()
 
     def _run(self) -> None:
-        while not self._thread.stopping.wait(LOOK_S if self._in_force else REST_S):
+        while not self._thread.stopping.wait(LOOK_S):
             totals = {
                 subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)
                 for subject, value in totals_of(self._limits.state()).items()
             }
-            if totals or self._in_force:
-                try:
-                    self._look(totals)
-                except ExecutorError:  # it stops
-                    return
+            if not (totals or self._in_force):
+                return
+            try:
+                self._look(totals)
+            except ExecutorError:  # the executor is stopping
+                return
 
     def _look(self, totals: Mapping[str, int]) -> None:
         held = self._held

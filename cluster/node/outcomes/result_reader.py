@@ -208,6 +208,7 @@ class ResultReader:
                 self._look_after(ends)
         finally:
             consumer.close()
+            self._ends.close()
 
     def _patiently(self, ask: Callable[[float], Answer]) -> Answer | None:
         """As soon as Kafka answers: a topic that was just made has no leader yet, a broker may be busy or away. None: told to stop."""
@@ -241,6 +242,7 @@ class ResultReader:
         if time.monotonic() < self._look_at_s:
             return
         self._look_at_s = time.monotonic() + LOOK_EVERY_S
+        self._ends.close_if_idle()
         now_ms = _now_ms()
         with self._lock:
             self._view.expire(now_ms)

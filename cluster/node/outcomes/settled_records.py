@@ -30,12 +30,13 @@ class SettledRecords:
         kept_s: float = KEPT_S,
     ) -> None:
         self._kafka, self._topic = kafka, topic
-        self._deleter: RecordDeleter | None = None  # opened when there is something to delete
+        self._deleter = RecordDeleter(kafka)
         self._outcome_of, self._is_settled, self._kept_s = outcome_of, is_settled, kept_s
         self._look_at = 0.0
 
     def sweep(self) -> None:
         """Now and then. Kafka deletes from the beginning of a partition: the first open one keeps all behind it. Raises `Unavailable`."""
+        self._deleter.close_if_idle()
         if time.monotonic() < self._look_at:
             return
         self._look_at = time.monotonic() + LOOK_EVERY_S
@@ -47,9 +48,7 @@ class SettledRecords:
                     if record.stored_ms > old_ms or self._is_open(record):
                         break
                     below[self._topic, partition] = record.offset + 1
-        if below:
-            self._deleter = self._deleter or RecordDeleter(self._kafka)
-            self._deleter.delete_below(below)
+        self._deleter.delete_below(below)
 
     def _is_open(self, record: StoredRecord) -> bool:
         one = decode_dead(record.value)

@@ -1,6 +1,7 @@
 """Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else (shell).
 
-Every node checks the topics' settings once. The leader also counts the delayed tasks and deletes old dead-letter records.
+Every node checks the topics' settings once. The leader also keeps the owner record current, counts the delayed tasks
+and deletes old dead-letter records.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.node.outcomes.settled_records import SettledRecords
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
+from quorate.cluster.node.topics.topics_owner import TopicsOwner
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import delay_group, delay_topics
@@ -31,10 +33,11 @@ class TopicChores:
         settings: NodeSettings,
         keys: KeyService,
         settled: SettledRecords,
+        owner: TopicsOwner,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._settings, self._keys, self._settled = settings, keys, settled
+        self._settings, self._keys, self._settled, self._owner = settings, keys, settled, owner
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, failed)
         self.start = self._thread.start
@@ -47,6 +50,7 @@ class TopicChores:
         while not self._thread.stopping.is_set():
             if self._is_leader():
                 self._lead()
+            self._owner.look()
             self._thread.stopping.wait(LOOK_EVERY_S)
 
     def _is_leader(self) -> bool:
@@ -54,9 +58,12 @@ class TopicChores:
 
     def _lead(self) -> None:
         prefix = self._settings.prefix
-        lag = LagReader(self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)))
+        lag = LagReader(
+            self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)), self._owner.monitor
+        )
         try:
             while self._is_leader() and not self._thread.stopping.is_set():
+                self._owner.look()
                 try:
                     self.delayed = sum(lag.read().values())
                     self._settled.sweep()

@@ -37,7 +37,6 @@ OF_ONE_LIFE = (IDENTITY, LOST)
 IDENTITY_BITS = 61
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 AGAIN_S = 0.2
-NODES_EVERY_S = 1.0
 STORE_S = 10.0
 
 _log = logging.getLogger(__name__)
@@ -54,7 +53,7 @@ def has_given_keys(high_water: int) -> bool:
 
 
 class TopicsOwner:
-    """Settles the ownership of the topics, and then keeps the node addresses and the partition count current.
+    """Settles the ownership of the topics, after which `look` keeps addresses and partition count current.
 
     `confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
     `begin(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
@@ -86,7 +85,7 @@ class TopicsOwner:
         self._partitions = PARTITIONS  # of the task topic, as far as this node has asked for them
         node = f"{host_of([settings.listen])} {settings.listen}"
         self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed)
-        self.leave = self._heartbeat.stop
+        self.leave, self.monitor = self._heartbeat.stop, self._heartbeat.client
 
     def _run(self) -> None:
         if not self._repeat(self._is_settled, AGAIN_S):
@@ -98,7 +97,14 @@ class TopicsOwner:
             bound = self._keys.binding(LOST)
             self._begin(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
             self.is_ours.set()
-            self._repeat(self._follow_membership, NODES_EVERY_S)
+
+    def look(self) -> None:
+        """On the leader, adapt the owner record and the task topic to the nodes. This may wait for Kafka."""
+        if self.is_ours.is_set() and not self._thread.stopping.is_set():
+            try:
+                self._follow_membership()
+            except (Unavailable, ConsensusError, TimeoutError) as error:
+                _log.debug("owner_of_topics_unknown why=%s", error)
 
     def _repeat(self, step: Callable[[], bool], every_s: float) -> bool:
         """Call `step` until it returns True. Return False if the node stops first."""
@@ -189,8 +195,7 @@ class TopicsOwner:
             self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
         self._write(cluster, settings.name, loss.at_ms, owner, loss)
 
-    def _follow_membership(self) -> bool:
-        """On the leader, adapt the owner record and the task topic to the nodes. This step is never finished."""
+    def _follow_membership(self) -> None:
         if self._is_recorded:
             self._record_nodes()
         topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members())
@@ -198,7 +203,6 @@ class TopicsOwner:
             with suppress(SettingsError):  # a refused login is logged by the producers
                 add_partitions(self._settings.kafka_access, [topic], nodes=voters)
             self._partitions = wanted
-        return False
 
     def _record_nodes(self) -> None:
         nodes = self._keys.nodes()

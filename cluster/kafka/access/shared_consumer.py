@@ -1,0 +1,50 @@
+"""A Kafka consumer that is created on first use and can be closed while idle (shell).
+
+Each consumer costs at least four threads and two connections, so a node does not keep one for occasional requests.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from confluent_kafka import Consumer, KafkaError, KafkaException
+
+IDLE_S = 10.0
+
+
+class SharedConsumer:
+    """Lends the consumer that `create` returns to one thread at a time."""
+
+    def __init__(self, create: Callable[[], Consumer]) -> None:
+        self._create, self._lock = create, threading.Lock()
+        self._consumer: Consumer | None = None
+        self._used_s = 0.0
+
+    @contextmanager
+    def use(self, wait_s: float) -> Iterator[Consumer]:
+        """Yield the consumer. Raises `KafkaException` if another thread still has it after `wait_s`."""
+        if not self._lock.acquire(timeout=max(0.0, wait_s)):
+            raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
+        try:
+            if self._consumer is None:
+                self._consumer = self._create()
+            yield self._consumer
+        finally:
+            self._used_s = time.monotonic()
+            self._lock.release()
+
+    def close_if_idle(self, idle_s: float = IDLE_S) -> None:
+        """Close the consumer unless it is in use or was used within `idle_s`. The next use creates another."""
+        if self._lock.acquire(blocking=False):
+            try:
+                if self._consumer is not None and time.monotonic() >= self._used_s + idle_s:
+                    consumer, self._consumer = self._consumer, None
+                    consumer.close()
+            finally:
+                self._lock.release()
+
+    def close(self) -> None:
+        self.close_if_idle(0.0)

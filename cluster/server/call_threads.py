@@ -1,0 +1,79 @@
+"""The thread pool of the gRPC server. Unlike `ThreadPoolExecutor`, it shrinks again after a burst of calls (shell)."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from functools import partial
+from typing import Any
+
+IDLE_S = 10.0
+
+_Call = tuple["Future[Any]", Callable[[], Any]]
+
+
+class CallThreads(Executor):
+    """Runs calls in order in up to `threads_max` threads. A thread ends after `idle_s` without a call."""
+
+    def __init__(self, threads_max: int, idle_s: float = IDLE_S) -> None:
+        self._unstarted, self._idle_s, self._lock = threads_max, idle_s, threading.Lock()
+        self._waiting: deque[_Call] = deque()
+        self._idle: list[queue.SimpleQueue[_Call | None]] = []  # a stack, so that a trickle of calls keeps one thread
+        self._is_shut_down = False
+
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        call: _Call = Future(), partial(fn, *args, **kwargs)
+        with self._lock:
+            if self._is_shut_down:
+                raise RuntimeError("cannot schedule new calls after shutdown")
+            if self._idle:
+                self._idle.pop().put(call)
+            elif self._unstarted:
+                inbox: queue.SimpleQueue[_Call | None] = queue.SimpleQueue()
+                inbox.put(call)
+                threading.Thread(target=self._serve, args=(inbox,), name="quorate-api", daemon=True).start()
+                self._unstarted -= 1
+            else:
+                self._waiting.append(call)
+        return call[0]
+
+    def shutdown(self, wait: bool = False, *, cancel_futures: bool = True) -> None:
+        """Cancel the calls that have not started, and end the threads. It never waits for running calls."""
+        with self._lock:
+            self._is_shut_down = True
+            waiting, self._waiting = self._waiting, deque()
+            while self._idle:
+                self._idle.pop().put(None)
+        for future, _ in waiting:
+            future.cancel()
+
+    def _serve(self, inbox: queue.SimpleQueue[_Call | None]) -> None:
+        while self._run(self._receive(inbox)):
+            with self._lock:
+                if self._waiting or self._is_shut_down:
+                    inbox.put(self._waiting.popleft() if self._waiting else None)
+                else:
+                    self._idle.append(inbox)
+
+    def _receive(self, inbox: queue.SimpleQueue[_Call | None]) -> _Call | None:
+        try:
+            return inbox.get(timeout=self._idle_s)
+        except queue.Empty:
+            with self._lock:
+                if inbox not in self._idle:  # a call arrived after the timeout
+                    return inbox.get_nowait()
+                self._idle.remove(inbox)
+                self._unstarted += 1
+                return None
+
+    @staticmethod
+    def _run(call: _Call | None) -> bool:
+        if call is not None and call[0].set_running_or_notify_cancel():
+            try:
+                call[0].set_result(call[1]())
+            except BaseException as error:
+                call[0].set_exception(error)
+        return call is not None
