@@ -200,8 +200,9 @@ class LogScanner:
             try:
                 with self._monitor.use(MONITOR_WAIT_S) as consumer:
                     self._watch_topics(consumer, MONITOR_ASK_S)
-            except KafkaException:
-                return
+            except KafkaException:  # another thread has the monitor
+                if time.monotonic() >= self._probe_s + PROBE_EVERY_S:
+                    return
             if self._outage is not None or self._counts != counts or self._has_unsaved():
                 return
             self._delete_finished()
