@@ -21,8 +21,7 @@ HANDLERS = ("bench.guarantee_handlers",)
 CLAIMS = 1_000
 LOOP_TASKS = 1_024  # the highest limit that a node accepts
 LOOK_EVERY_S = 0.05
-HELD_WITHIN_S = 30.0
-STANDS_STILL_S = 3.0  # after this long without a new start, the node is full
+HELD_WITHIN_S = 60.0
 DONE_WITHIN_S = 120.0
 HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
 WARM_TASKS = 600
@@ -53,21 +52,20 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
                 doomed.pause(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.drain == DrainState.DONE, "drained")
             doomed.submit_many("gated", [(str(gate), str(asked))] * claims)
-            held = await_running(doomed, claims)
+            await_nodes(doomed, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks")
             gate.touch()
             for view in others:
                 doomed.resume(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.ready and not view.drain, "resumed")
-            await_executed(survivors, WARM_TASKS + claims - held)
             time.sleep(HANDOVER_S)
             killed_at = time.monotonic()
             running.cluster.kill(victim.name)
             done_at = await_executed(survivors, WARM_TASKS + claims)
     moments = [at for _, at in read_left(asked) if at >= killed_at]
     if not moments:
-        raise RuntimeError(f"none of {held} claims of the killed node was checked")
+        raise RuntimeError(f"none of {claims} claims of the killed node was checked")
     return Takeover(
-        claims=held,
+        claims=claims,
         starts_s=min(moments) - killed_at,
         done_s=done_at - killed_at,
         checked=len({key for key, at in read_left(asked) if at >= killed_at}),
@@ -79,23 +77,8 @@ def await_nodes(client: Client, condition: Callable[[NodeView], bool], state: st
     deadline = time.monotonic() + HELD_WITHIN_S
     while not all(map(condition, client.nodes())):
         if time.monotonic() > deadline:
-            raise RuntimeError(f"the other nodes were not {state} within {HELD_WITHIN_S:g} s")
+            raise RuntimeError(f"a node was not {state} within {HELD_WITHIN_S:g} s")
         time.sleep(LOOK_EVERY_S)
-
-
-def await_running(client: Client, wanted: int) -> int:
-    """Return the number of tasks that run on the only node of `client`, once it is `wanted` or has stopped growing."""
-    deadline = time.monotonic() + HELD_WITHIN_S
-    seen, seen_at = 0, time.monotonic()
-    while time.monotonic() < deadline:
-        (view,) = client.nodes()
-        running, now = sum(lane.running for lane in view.lanes), time.monotonic()
-        if running > seen:
-            seen, seen_at = running, now
-        if running >= wanted or (running and now - seen_at > STANDS_STILL_S):
-            return running
-        time.sleep(LOOK_EVERY_S)
-    raise RuntimeError(f"only {seen} of {wanted} tasks were running after {HELD_WITHIN_S:g} s")
 
 
 def await_executed(client: Client, wanted: int) -> float:

@@ -25,7 +25,7 @@ def test_the_bare_loop_runs_every_record_once(kafka: str) -> None:
 
 @pytest.mark.slow
 def test_submits_are_counted_through_the_api_and_in_the_own_process(kafka: str, tmp_path: Path) -> None:
-    size = submit.Size(rounds=1, many=submit.EMBEDDED_TASKS, ones=5)
+    size = submit.Size(rounds=1, many=submit.EMBEDDED_TASKS, ones=5, callers_s=0.3)
     measured = submit.measure(kafka, tmp_path, size)
     assert min(measured.api_per_s, measured.api_running_per_s, measured.embedded_per_s) > 0
     assert len(measured.one_ms) == 5
