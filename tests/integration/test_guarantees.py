@@ -26,9 +26,9 @@ WITHIN_S = 60.0
 class Ground:
     """Nodes, their broker, a client, and the folder of lines."""
 
-    def __init__(self, folder: Path, kafka: str, *, nodes: int = 1) -> None:
+    def __init__(self, folder: Path, kafka: str, *, nodes: int = 1, workers: int = 1) -> None:
         prefix = f"t{uuid.uuid4().hex[:12]}"
-        self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
+        self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix, workers=workers)
         self.nodes = self.cluster.up()["nodes"]
         self.client = Client(",".join(node["api"] for node in self.nodes))
         self.folder = folder / "lines"
@@ -116,11 +116,11 @@ def runner(ground: Ground, key: int) -> psutil.Process | None:
 def test_after_a_node_is_killed_others_ask_first_and_what_is_at_most_once_is_abandoned(
     tmp_path: Path, kafka: str
 ) -> None:
-    ground = Ground(tmp_path, kafka, nodes=3)
+    ground = Ground(tmp_path, kafka, nodes=3, workers=3)
     try:
-        # Given: tasks that hang after their effect, wherever they were read
-        once = [ground.submit("once", "hangs-after") for _ in range(6)]
-        most = [ground.submit("at_most_once", "hangs") for _ in range(6)]
+        # Given: tasks that hang after their effect, and leave a worker free on the nodes that survive
+        once = [ground.submit("once", "hangs-after") for _ in range(2)]
+        most = [ground.submit("at_most_once", "hangs") for _ in range(2)]
         until(lambda: any(map(partial(runner, ground), once)), "one hangs")
         found = [process for process in map(partial(runner, ground), once) if process is not None]
         parents = {parent.pid for parent in found[0].parents()}

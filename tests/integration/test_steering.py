@@ -422,9 +422,7 @@ def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, 
 
     try:
         until(
-            lambda: any(
-                one.lane == "cpu-long" and one.running for view in steered.client.lanes() for one in view.lanes
-            ),
+            lambda: any(one.lane == "cpu-long" for view in steered.client.lanes() for one in view.longest),
             "they run as long ones",
         )
         until(is_told, "the long task is named")

@@ -116,6 +116,14 @@ class Index:
         partition.advance(scanned.position, total)
         self.trim_cache(now)
 
+    def oldest_variant(self, queue: QueueId) -> QueueId:
+        """Return `queue`, or the one that differs only in `expires` if its tasks are older: expiry is not a priority."""
+        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:
+            return queue
+        lines = (*self.lines_of(queue), *self.lines_of(queue._replace(expires=not queue.expires)))
+        oldest = min((line for line in lines if line.cached), key=attrgetter("since_ms"), default=None)
+        return queue if oldest is None or not any(line.cached for line in self.lines_of(queue)) else oldest.place.queue
+
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached."""
         lines = self.lines_of(queue)

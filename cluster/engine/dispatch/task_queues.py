@@ -252,7 +252,8 @@ class TaskQueues:
         return taken
 
     def _take_local(self, queue: QueueId, count: int) -> int:
-        records = self._index.take(queue, count, min(BATCH_BYTES, self._bytes_room), self._now, self._wall_ms)
+        oldest = self._index.oldest_variant(queue)
+        records = self._index.take(oldest, count, min(BATCH_BYTES, self._bytes_room), self._now, self._wall_ms)
         if records is None:
             return 0
         self._bytes_room -= sum(map(len, records.values))
