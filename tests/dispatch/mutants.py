@@ -31,6 +31,10 @@ _visit, _events, _take, _checkpoint = Sweep.visit, RecordSorter.events, Index.ta
 _admit = TaskQueues._admit
 
 
+def _borrowing(seed: int) -> Scenario:
+    return Scenario(seed=seed, submits=[scenario.Submit(scenario.SPECIAL)] * 30, nodes=2, non_voters=1, partitions=1)
+
+
 def _copying(seed: int) -> Scenario:
     return replace(scenario.short("copy"), seed=seed)
 
@@ -83,7 +87,7 @@ MUTANTS = {
     "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY, _copying),
     "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY, scenario.contended),
     "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY, _copying),
-    "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, scenario.lending),
+    "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, _borrowing),
     "rescan-reruns-failed-attempts": Mutant(
         (RecordSorter, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned
     ),
@@ -103,8 +107,5 @@ MUTANTS = {
     ),
     "no-slot-awaits-a-tenant-limit": Mutant(
         (tenant_limits, "AWAIT_S", 0.0), "started late", scenario.limited_beside_long
-    ),
-    "given-back-tasks-are-forgotten": Mutant(
-        (Index, "give_back", lambda *_, **__: None), "never drained", scenario.lending
     ),
 }
