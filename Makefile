@@ -57,7 +57,7 @@ coverage: $(VENV)/.installed
 	@$(BIN)/python -m pytest -n 2 -m unit --cov --cov-report=term:skip-covered $(TESTS)
 
 # Simulate consensus under faults. SEEDS=2000 runs more seeds; SEED=7 ARGS=--trace replays one; ARGS=--shrink minimizes its faults.
-# WORLD=lanes simulates the executor's scheduler, and WORLD=claims the lifecycle of claimed tasks.
+# WORLD=lanes simulates the executor's scheduler, WORLD=claims the lifecycle of claimed tasks, and WORLD=dispatch the queues.
 simulate: $(VENV)/.installed
 	@$(BIN)/python -m tests.$(WORLD) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS)) $(ARGS)
 
