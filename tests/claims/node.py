@@ -42,7 +42,7 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, operations
 from quorate.consensus.operations import Operation
 from tests.claims.cancelling import Withdrawing
-from tests.claims.judges import Deliveries
+from tests.claims.judges import Broken, Deliveries
 from tests.claims.kafka import Stored, uncounted_of
 from tests.claims.ledger import NoLife, SessionClosed
 from tests.claims.reader import Reader
@@ -124,6 +124,8 @@ class Life:
                 )
             case Run(tasks=tasks, session=session):
                 for task in tasks:
+                    if task.key in self.withdrawing.state.unwanted:
+                        raise Broken(f"key {task.key} was offered on {self}, which knew of its cancellation")
                     self.runners.offer(task, session)
             case Check(tasks=tasks):
                 for task in tasks:
