@@ -43,6 +43,6 @@ def other_job(log: str, context: Context) -> None:
 
 if NODE in ("node3", "node4"):
 
-    @handler(name=f"only_on_{NODE}")
+    @handler(name=f"only_on_{NODE}", lane="io-short")
     def special(log: str, context: Context, payload: bytes = b"") -> None:
         _start(log, context, payload=payload)

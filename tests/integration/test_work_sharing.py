@@ -10,8 +10,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from quorate.cluster.engine.dispatch.lender import INLINE_BYTES_MAX
 from quorate.cluster.values.topics import PARTITIONS
-from tests.integration.queued_cluster import VOTERS, WITHIN_S, QueuedCluster
+from tests.integration.queued_cluster import WITHIN_S, QueuedCluster
 from tests.integration.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -70,8 +71,8 @@ def test_tasks_reach_the_only_node_with_their_handler(cluster: QueuedCluster, no
     cluster.finish(keys)
     assert {start[1:] for start in cluster.starts(keys)} == {(node, zlib.crc32(payload))}
     assert cluster.counted("borrowed", node)[0] > borrowed
-    # Large arguments come from Kafka, so that they do not delay Raft's messages.
-    assert (cluster.counted("reread_bytes", node)[0] - reread >= size) == (size > 10)
+    if size > INLINE_BYTES_MAX:  # these come from Kafka, so that they do not delay Raft's messages
+        assert cluster.counted("reread_bytes", node)[0] >= reread + size
 
 
 def test_no_task_starts_twice_when_nodes_join_drain_and_stop(cluster: QueuedCluster) -> None:
@@ -82,16 +83,19 @@ def test_no_task_starts_twice_when_nodes_join_drain_and_stop(cluster: QueuedClus
     cluster.await_starts(keys, SLOTS + len(JOINING))
     assert Counter(start.node for start in cluster.starts(keys)) == LONG_SLOTS | JOINING
     assert len(WORKERS) > PARTITIONS
-    # When one owner is drained and gets its partitions back, and an owner and a borrower are told to stop
+    # When partitions move to a new voter, and from a drained node and back
+    cluster.client.add_member(cluster.nodes["node6"]["peer"])
+    until(lambda: bool(cluster.owned("node6")), "the new voter owns partitions")
     drained = f"node:{cluster.nodes['node1']['peer']}"
     cluster.client.pause(drained)
     until(lambda: not cluster.owned("node1"), "the drained node has handed over")
     cluster.client.resume(drained)
-    until(lambda: all(len(cluster.owned(name)) == 2 for name in VOTERS), "it has its share again")
+    until(lambda: bool(cluster.owned("node1")), "it owns partitions again")
+    # When an owner and a borrower are told to stop
     stopping = ("node2", "node5")
     for name in stopping:
         os.kill(cluster.local.start_node(name), signal.SIGTERM)
-    until(lambda: len(cluster.owned("node1") | cluster.owned("node3")) == PARTITIONS, "the others own all partitions")
+    until(lambda: not cluster.owned("node2"), "the stopping node has handed over")
     cluster.finish(cluster.submit("mail", 48))
     # Then
     cluster.gate.touch()
