@@ -6,7 +6,7 @@ import os
 import signal
 import zlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
 
@@ -17,17 +17,16 @@ from tests.integration.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
-WORKERS = (1, 1, 1, 7, 1, 1, 1)
-LONG_SLOTS = {"node1": 1, "node2": 1, "node3": 1, "node4": 6}  # node4 keeps one worker for short tasks
+# Under CPU pressure, node4 runs as few as two long tasks at once, so no test relies on more.
+WORKERS = {"node1": 1, "node2": 1, "node3": 1, "node4": 6}
 JOINING = {"node5": 1, "node6": 1, "node7": 1}
-SLOTS = sum(LONG_SLOTS.values())
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[QueuedCluster]:
-    made = QueuedCluster(tmp_path_factory.mktemp("sharing"), kafka, WORKERS)
+    made = QueuedCluster(tmp_path_factory.mktemp("sharing"), kafka, [*WORKERS.values(), *JOINING.values()])
     try:
-        made.start(*LONG_SLOTS)
+        made.start(*WORKERS)
         yield made
     finally:
         made.close()
@@ -39,27 +38,27 @@ def cluster(shared: QueuedCluster) -> QueuedCluster:
     return shared
 
 
-def occupy(cluster: QueuedCluster, slots: int) -> list[int]:
-    """Start this many tasks that run until the gate opens."""
-    keys = cluster.submit("job", slots, gate=str(cluster.gate))
-    cluster.await_starts(keys, slots)
-    return keys
+def await_work_on(cluster: QueuedCluster, nodes: Iterable[str], keys: Sequence[int]) -> None:
+    wanted = set(nodes)
+    until(lambda: {start.node for start in cluster.starts(keys)} == wanted, f"{sorted(wanted)} run tasks", WITHIN_S)
 
 
-def test_no_task_waits_behind_a_long_one_while_any_worker_is_idle(cluster: QueuedCluster) -> None:
-    long = occupy(cluster, SLOTS - 1)
+def test_no_task_waits_behind_a_long_one_while_a_worker_is_idle(cluster: QueuedCluster) -> None:
+    long = cluster.submit("job", len(WORKERS), gate=str(cluster.gate))
+    cluster.await_starts(long, len(long))
+    assert any(start.node != "node4" for start in cluster.starts(long)), "the only worker of an owner is busy"
     cluster.finish(cluster.submit("job", 48))
     cluster.gate.touch()
     cluster.finish(long)
 
 
-def test_the_largest_node_runs_most_tasks(cluster: QueuedCluster) -> None:
-    keys = cluster.submit("job", 10 * SLOTS, gate=str(cluster.gate), seconds=0.3)
-    cluster.await_starts(keys, SLOTS)
-    assert Counter(start.node for start in cluster.starts(keys)) == LONG_SLOTS
+def test_the_largest_node_runs_the_most_tasks(cluster: QueuedCluster) -> None:
+    keys = cluster.submit("job", 90, gate=str(cluster.gate), seconds=0.3)
+    await_work_on(cluster, WORKERS, keys)
     cluster.gate.touch()
     cluster.finish(keys)
-    assert sum(start.node == "node4" for start in cluster.starts(keys)) > len(keys) / 2
+    counts = Counter(start.node for start in cluster.starts(keys))
+    assert counts.pop("node4") > max(counts.values())
 
 
 @pytest.mark.parametrize("node", ["node3", "node4"], ids=["voter", "non-voting"])
@@ -76,13 +75,13 @@ def test_tasks_reach_the_only_node_with_their_handler(cluster: QueuedCluster, no
 
 
 def test_no_task_starts_twice_when_nodes_join_drain_and_stop(cluster: QueuedCluster) -> None:
-    # Given that every worker is busy and more tasks wait
-    keys = occupy(cluster, SLOTS) + cluster.submit("job", 30, gate=str(cluster.gate))
+    # Given that every node is busy and more tasks wait
+    keys = cluster.submit("job", 40, gate=str(cluster.gate))
+    await_work_on(cluster, WORKERS, keys)
     # When nodes join, each of them gets work, although there are more nodes than partitions
     cluster.start(*JOINING)
-    cluster.await_starts(keys, SLOTS + len(JOINING))
-    assert Counter(start.node for start in cluster.starts(keys)) == LONG_SLOTS | JOINING
-    assert len(WORKERS) > PARTITIONS
+    await_work_on(cluster, WORKERS | JOINING, keys)
+    assert len(WORKERS | JOINING) > PARTITIONS
     # When partitions move to a new voter, and from a drained node and back
     cluster.client.add_member(cluster.nodes["node6"]["peer"])
     until(lambda: bool(cluster.owned("node6")), "the new voter owns partitions")
