@@ -24,7 +24,6 @@ LOOK_EVERY_S = 0.05
 HELD_WITHIN_S = 60.0
 DONE_WITHIN_S = 120.0
 HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
-WARM_TASKS = 600
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,7 +42,7 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
         client.set_limit("loop-tasks", LOOP_TASKS)
-        client.submit_many("gated", [(str(directory), str(directory / "warm"))] * WARM_TASKS).wait(DONE_WITHIN_S)
+        # No warm-up: once a task has finished, the handler gets an adaptive concurrency limit that starts at 16.
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
         others = [view for view in views if view is not victim]
@@ -53,14 +52,14 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
             await_nodes(survivors, lambda view: view.drain == DrainState.DONE, "drained")
             doomed.submit_many("gated", [(str(gate), str(asked))] * claims)
             await_nodes(doomed, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks")
-            gate.touch()
             for view in others:
                 doomed.resume(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.ready and not view.drain, "resumed")
             time.sleep(HANDOVER_S)
+            gate.touch()  # not earlier: a task counts as running shortly before its handler starts
             killed_at = time.monotonic()
             running.cluster.kill(victim.name)
-            done_at = await_executed(survivors, WARM_TASKS + claims)
+            done_at = await_executed(survivors, claims)
     moments = [at for _, at in read_left(asked) if at >= killed_at]
     if not moments:
         raise RuntimeError(f"none of {claims} claims of the killed node was checked")
