@@ -107,6 +107,8 @@ def cancelling_plan(seed: int) -> Plan:
     whatever a former owner may have begun is claimed, as real nodes do: otherwise two runs of a key, neither of them claimed, may know
     nothing of each other."""
     chance = random.Random(f"cancelling {seed}")
+    if seed % 4 == 3:
+        return interrupting_plan(seed)
     plan = chance.choice((draw_plan, harsh_plan))(seed)
     cancels = [
         (chance.uniform(0, FAULTS_S), key, chance.random() < 0.4)
@@ -120,6 +122,24 @@ def cancelling_plan(seed: int) -> Plan:
         terms={key: plain if chance.random() < 0.4 else terms for key, terms in plan.terms.items()},
         window=500,
         long_s=chance.choice((plan.long_s, 25.0)),
+    )
+
+
+def interrupting_plan(seed: int) -> Plan:
+    """Tasks are cancelled while they run without a claim, which is rare in the other plans."""
+    chance = random.Random(f"interrupting {seed}")
+    keys = range(1, 7)
+    return replace(
+        draw_plan(seed),
+        terms=dict.fromkeys(keys, Terms(guarantee=Guarantee.AT_LEAST_ONCE)),
+        cancels=tuple(sorted((chance.uniform(2, 10), key, chance.random() < 0.4) for key in keys)),
+        window=500,
+        slow_s=0.05,
+        queue_s=0.05,
+        long_s=25.0,
+        fault_every_s=20.0,
+        sudden=0.0,
+        submits_s=4.0,
     )
 
 

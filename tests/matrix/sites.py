@@ -59,6 +59,10 @@ def _recovered(life: Life, event: Any) -> bool:
     return isinstance(event, Claimed) and any(each.kind is ClaimKind.RECOVER for each in event.answers)
 
 
+def _given_back_in_doubt(life: Life, instruction: object) -> bool:
+    return isinstance(instruction, GiveBack) and KEY in life.world.ledger.machine.claims.in_doubt()
+
+
 def _all_committed(life: Life) -> bool:
     [partition] = life.world.kafka.partitions
     return partition.committed > 0 and KEY in life.world.ledger.machine.executed
@@ -103,5 +107,5 @@ SITES: Final = {
     "after-dead": _hears(_kept(State.STORING_DEAD)),
     "before-doubt": _wants(Doubt),
     "after-doubt": _hears(_of(DoubtAnswered)),
-    "given-back": _wants(GiveBack, is_after=True),
+    "given-back": Where(site=Site.WANTS, is_after=True, fits=_given_back_in_doubt),
 }

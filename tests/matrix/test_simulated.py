@@ -47,7 +47,7 @@ def test_no_cell_is_said_to_make_no_sense_though_its_point_is_reached() -> None:
         ("begins-after-the-lease", "before-run", Guarantee.EXACTLY_ONCE, Fault.NODE_PAUSED),
         ("recovery-from-an-open-session", "recovery-claimed", Guarantee.AT_LEAST_ONCE, Fault.BROKER_KILLED),
         ("fail-before-the-retry", "before-retry", Guarantee.AT_LEAST_ONCE, Fault.NODE_KILLED),
-        ("former-owner-completes", "after-fail", Guarantee.AT_LEAST_ONCE, Fault.NODE_PAUSED),
+        ("former-owner-completes", "after-retry", Guarantee.AT_LEAST_ONCE, Fault.NODE_PAUSED),
         ("retry-ends-with-the-first", "before-retry", Guarantee.AT_LEAST_ONCE, Fault.BROKER_KILLED),
     ],
 )
@@ -56,5 +56,5 @@ def test_a_cell_breaks_when_the_rule_that_it_tries_is_switched_off(
 ) -> None:
     cell = Cell(point=BY_NAME[point], guarantee=guarantee, fault=fault)
     with MUTANTS[mutant]():
-        played = [play(cell, seed) for seed in range(10)]
+        played = [play(cell, seed) for seed in range(12)]
     assert any(each.broken or (each.ending is not None and why_not_allowed(cell, each.ending)) for each in played)
