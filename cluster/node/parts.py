@@ -300,12 +300,12 @@ class Parts:
             part.start()
 
     def trouble(self) -> str:
-        """Return why this node cannot get tasks from Kafka, or "" if it can."""
+        """Return why this node is not ready, or "". A Kafka outage is no reason: it would take every node out of service."""
         if self._owner.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
         if not self._owner.is_ours.is_set():
             return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
-        return self._scanner.trouble or self._delayer.trouble or self._keeper.trouble
+        return self._scanner.refusal or self._delayer.trouble or self._keeper.trouble
 
     def stop_deciding(self) -> None:
         """Stop the parts that use the executor, and offer it no more tasks."""

@@ -137,7 +137,7 @@ def test_a_task_that_runs_for_long_keeps_no_place_on_its_tier(ground: Ground) ->
     # Given
     long = ground.client.submit("note", str(ground.file), 18.0, delay_s=0.05)
     group, near = delay_group(ground.prefix), delay_topic(ground.prefix, None)
-    lag = LagReader(ground.kafka, {group: [near]})
+    lag = LagReader(ground.kafka, group, [near])
     # When its place has completed
     deadline = time.monotonic() + WITHIN_S
     while not ground.runs()[long.key] or lag.read()[near] > 0:

@@ -231,4 +231,5 @@ def test_without_a_broker_there_is_trouble_and_a_reread_fails() -> None:
     with ScannedLog(f"127.0.0.1:{free_ports(1)[0]}", "q") as log:
         assert log.reread("q.tasks", 3, 4)[1:] == ([], 3)
         assert "no Kafka broker answers" in until(lambda: log.scanner.trouble)
+        assert log.scanner.refusal == "", "an outage must not make the node report that it is not ready"
         assert log.scanner.partition_count == 0

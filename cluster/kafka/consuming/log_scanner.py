@@ -146,6 +146,11 @@ class LogScanner:
     def trouble(self) -> str:
         if (outage := self._outage) is not None and time.monotonic() >= outage[0] + TROUBLE_AFTER_S:
             return self._refusals.last or outage[1]
+        return self.refusal
+
+    @property
+    def refusal(self) -> str:
+        """Why Kafka refuses to be read, for example a missing ACL, or "". Unlike `trouble`, this ignores an outage."""
         return self._keeper_errors.trouble or self._scan_errors.trouble
 
     @property
