@@ -21,11 +21,11 @@ import psutil
 
 from bench.backlog import disk_and_broker, fill, task_record
 from bench.callers import percentile
-from bench.fairness_handlers import TASK_S
 from bench.latency import THREADS, Values, started_waits
 from bench.measurement import bench_options, figure, tell
 from bench.open_loop import open_loop
 from bench.running_cluster import Running, running_cluster
+from bench.work import FAIRNESS_TASK_S as TASK_S
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.queues import QueueId
 from quorate.cluster.values.refusals import tenant_digest

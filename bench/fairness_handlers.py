@@ -2,17 +2,15 @@
 
 import time
 
-from bench.work import note_start
+from bench.work import FAIRNESS_TASK_S, note_start
 from quorate.executor import handler
-
-TASK_S = 0.5
 
 
 def _sleep(submitted_ns: int = 0, file: str = "", padding: bytes = b"") -> None:
     """Record the start in `file`, if there is one, and sleep."""
     if file:
         note_start(submitted_ns, file)
-    time.sleep(TASK_S)
+    time.sleep(FAIRNESS_TASK_S)
 
 
 for _name in ("bulk", "bulky", "probe"):

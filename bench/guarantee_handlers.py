@@ -66,7 +66,7 @@ def _has_passed(gate: str, asked: str, context: Context) -> bool:
 
 
 @handler(lane="io-long", guarantee="exactly-once", check=checks.callback(_has_passed, is_fencing=True))
-async def gated(gate: str, asked: str) -> None:
+async def held_at_gate(gate: str, asked: str) -> None:
     """Hold a claim until the node dies, unless the file `gate` exists when the task starts."""
     if not os.path.exists(gate):
         await asyncio.sleep(FOREVER_S)

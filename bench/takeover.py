@@ -50,7 +50,7 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
             for view in others:
                 doomed.pause(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.drain == DrainState.DONE, "drained")
-            doomed.submit_many("gated", [(str(gate), str(asked))] * claims)
+            doomed.submit_many("held_at_gate", [(str(gate), str(asked))] * claims)
             await_nodes(doomed, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks")
             for view in others:
                 doomed.resume(f"node:{view.peer}")

@@ -9,6 +9,7 @@ from bench.moments import Event, note
 
 LONG_S = 1.0
 RELEASE_EVERY_S = 0.05
+FAIRNESS_TASK_S = 0.5
 
 
 def note_start(submitted_ns: int, file: str) -> None:

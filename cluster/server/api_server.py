@@ -40,7 +40,8 @@ class ApiServer:
     ) -> None:
         self._address, self._guard = address, guard or Guard()
         self._threads = CallThreads(THREADS)
-        self._server = grpc.server(self._threads, options=OPTIONS, interceptors=self._guard.interceptors)
+        # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
+        self._server = grpc.server(self._threads, options=OPTIONS, interceptors=self._guard.interceptors)  # type: ignore[arg-type]
         self._servicer = Servicer(api, await_majority)
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready),))

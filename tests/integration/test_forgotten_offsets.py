@@ -40,10 +40,8 @@ def test_new_work_starts_within_seconds_and_nothing_runs_again(
         with Client(node["api"], timeout_s=60) as client:
             client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 120)
         before.down()
-        lag, deadline = (
-            LagReader(kafka, {tasks_topic(topic_prefix): [tasks_topic(topic_prefix)]}),
-            time.monotonic() + 120,
-        )
+        topic = tasks_topic(topic_prefix)
+        lag, deadline = LagReader(kafka, topic, [topic]), time.monotonic() + 120
         while sum(lag.read().values()) < DONE:
             assert time.monotonic() < deadline, "Kafka never forgot the group"
             time.sleep(1)
