@@ -55,7 +55,11 @@ def copy_source(target: Path, edits: tuple[Edit, ...]) -> None:
         edit.apply(target)
 
 
-_CLAIMED = "terms.guarantee is not Guarantee.AT_LEAST_ONCE or after > 0 or is_marked or is_taken_over"
+_SORTER = "cluster/engine/life/record_sorter.py"
+_NO_CLAIMS = (
+    Edit(_SORTER, "{each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}", "{True}"),
+    Edit(_SORTER, "is_first_run and not (records.must_claim or is_suspect or key in claims)", "not envelope.after"),
+)
 _SYNC = """        if not self.unsynced and self._broken is None:
             return
 """
@@ -68,9 +72,7 @@ _SYNC_LATER = """        if time.monotonic() < getattr(self, "flushed_s", 0.0) +
 
 # The keys are the row names in docs/develop/chaos.md.
 MUTANTS: dict[str, Mutant] = {
-    "Tasks run without a claim, whatever their guarantee": Mutant(
-        (Edit("cluster/engine/life/claimed_task.py", _CLAIMED, "after > 0 or is_marked"),)
-    ),
+    "Tasks run without a claim, whatever their guarantee": Mutant(_NO_CLAIMS),
     "A claim is taken from an open session": Mutant(
         (
             Edit(

@@ -10,7 +10,7 @@ pytestmark = pytest.mark.unit
 
 HOMES = {  # library -> the files, or folders, that may import it
     "pysyncobj": ("consensus/raft/library.py",),
-    "confluent_kafka": ("cluster/kafka/", "cluster/node/delays/delayer.py", "cluster/node/delays/delay_lookup.py"),
+    "confluent_kafka": ("cluster/kafka/", "cluster/node/delays/"),
     "cryptography": (
         "consensus/transport/authority.py",
         "consensus/transport/certificates.py",
