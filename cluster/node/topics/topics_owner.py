@@ -198,7 +198,8 @@ class TopicsOwner:
     def _follow_membership(self) -> None:
         if self._is_recorded:
             self._record_nodes()
-        topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members())
+        # A replacement adds one voter for a while, and Kafka could never remove partitions that were added for it.
+        topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members()) - 1
         if self._keys.leader() == self._settings.listen and (wanted := partitions_of(topic, voters)) > self._partitions:
             with suppress(SettingsError):  # a refused login is logged by the producers
                 add_partitions(self._settings.kafka_access, [topic], nodes=voters)
