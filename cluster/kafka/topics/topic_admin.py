@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import gc
 import logging
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -50,17 +49,10 @@ _log = logging.getLogger(__name__)
 def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int = 1, timeout_s: float = 8.0) -> None:
     """Creates what is missing, for a cluster of so many nodes; tasks never expire by time. Raises `Unavailable` when the broker does not
     answer, and `SettingsError` when it refuses."""
-    if _create_missing(kafka, topics, nodes, timeout_s):
-        # An admin client has no `close`, and the errors of topics that another node created first keep it in a reference cycle.
-        gc.collect()
-
-
-def _create_missing(kafka: KafkaAccess | str, topics: Sequence[str], nodes: int, timeout_s: float) -> bool:
-    """Return whether any topic was missing."""
     admin, metadata = connect(kafka, timeout_s)
     missing = [topic for topic in topics if topic not in metadata.topics]
     if not missing:
-        return False
+        return
     brokers = _await_brokers(kafka, admin, len(metadata.brokers))
     futures = admin.create_topics(
         [new_topic(topic, brokers, nodes) for topic in missing], operation_timeout=timeout_s, request_timeout=timeout_s
@@ -74,6 +66,8 @@ def _create_missing(kafka: KafkaAccess | str, topics: Sequence[str], nodes: int,
             raise Unavailable(f"topic {topic} was not created at {kafka} within {timeout_s:g} s") from error
         except KafkaException as error:
             if error.args[0].name() == "TOPIC_ALREADY_EXISTS":
+                # The future keeps the error, whose traceback would keep the admin client and its threads in a cycle.
+                error.__traceback__ = None
                 continue  # another node was faster
             if _created_on_first_use(admin, topic, timeout_s):
                 continue
@@ -83,7 +77,6 @@ def _create_missing(kafka: KafkaAccess | str, topics: Sequence[str], nodes: int,
                     f"topics with the node's --prefix, or create the {len(missing)} missing topics yourself; see docs/operate/kafka.md"
                 ) from None
             raise Unavailable(f"topic {topic} cannot be created at {kafka}: {error.args[0].str()}") from error
-    return True
 
 
 def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> int:
