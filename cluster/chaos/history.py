@@ -104,7 +104,7 @@ class History:
     he named; None: there is none. `own_guarantee`: what that handler promises. `fired`: how often the schedule had, by the cluster's
     word; None: it had none. `cancelled`: keys of which the cluster said that they are. `committed`, `rolled_back`: numbers of orders.
     `in_outbox`: from when until when the task of an order stood there, of those that were relayed.
-    `limit`: so many limited tasks may run at once. `leaks`: what had grown, or was left behind. `offset_samples`: oldest first.
+    `limit` is the concurrency limit of the limited tasks. `leaks` lists leaked resources. `offset_samples` is ordered oldest first.
     `released_s`: when the rate limit of the backlog was cleared."""
 
     accepted: Sequence[Accepted]

@@ -16,7 +16,7 @@ class Grant(NamedTuple):
     Attributes:
         epoch: Increases whenever the number gets a new owner.
         is_clean: Whether the previous owner handed over gracefully. If not, it may have died of one of the tasks.
-        is_leaving: Whether to hand the partitions over now: start nothing more, claim what runs, and commit.
+        is_leaving: Whether to hand the partitions over now: stop dispatching, claim running tasks, and commit.
     """
 
     epoch: int

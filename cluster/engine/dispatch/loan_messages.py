@@ -21,13 +21,13 @@ SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is
 
 
 class Offers(NamedTuple):
-    """From an owner: queues with waiting tasks, and how many each has. It replaces the previous offers."""
+    """An owner's list of queues with waiting tasks, and their counts. It replaces the owner's previous offers."""
 
     queues: Sequence[tuple[QueueId, int]]
 
 
 class Ask(NamedTuple):
-    """From a borrower: a request for up to `tasks` tasks. `number` identifies the loan."""
+    """A borrower's request for up to `tasks` tasks. `number` identifies the loan."""
 
     number: int
     queue: QueueId
@@ -35,7 +35,7 @@ class Ask(NamedTuple):
 
 
 class Loan(NamedTuple):
-    """From an owner: the answer to an `Ask`, possibly without any task.
+    """An owner's answer to an `Ask`, possibly without any task.
 
     `remaining` tasks of the queue can still be asked for. Without `values`, the borrower reads them from Kafka.
     """
@@ -52,7 +52,7 @@ class Loan(NamedTuple):
 
 
 class Settle(NamedTuple):
-    """From a borrower: the offsets of a loan that it has finished, and those that it gives back."""
+    """A borrower's report of the offsets in a loan that it has finished or is giving back."""
 
     number: int
     finished: Sequence[int]
@@ -60,7 +60,7 @@ class Settle(NamedTuple):
 
 
 class Holding(NamedTuple):
-    """From a borrower: the loans that it is still working on."""
+    """A borrower's list of the loans that are still in progress."""
 
     numbers: Sequence[int]
 

@@ -42,7 +42,7 @@ class Admission:
             why = f"{backlog_s:,.0f} s of work waiting, the limit is {max_backlog_s:,.0f} s"
             retry_after_s = max(backlog_s - max_backlog_s, RETRY_AFTER_MIN_S)
         elif handler in seen.filling:
-            why = f"so many tasks waiting that a node's index exceeds its limit of {INDEX_BYTES_MAX >> 20} MiB"
+            why = f"a backlog that has pushed a node's index over its limit of {INDEX_BYTES_MAX >> 20} MiB"
             retry_after_s = RETRY_AFTER_FULL_INDEX_S
         else:
             self._by_handler[handler] += count

@@ -98,7 +98,7 @@ class TopicEnds:
         return self._read(OFFSET_END, timeout_s)
 
     def begins(self, timeout_s: float = 2.0) -> dict[Place, int]:
-        """Of what stands there now. Raises `Unavailable`."""
+        """Return the first retained offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_BEGINNING, timeout_s)
 
     def _read(self, which: int, timeout_s: float) -> dict[Place, int]:
@@ -108,7 +108,7 @@ class TopicEnds:
                 if now >= self._places_until:
                     places = partitions_in(client, self._topics, timeout_s)
                     if missing := set(self._topics) - {topic for topic, _ in places}:
-                        # One that another node has just made: "nothing stands there" would be believed.
+                        # Another node may have just created the topic. Leaving it out would report it as empty.
                         raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
                     self._places, self._places_until = places, now + PARTITIONS_EVERY_S
                 return offsets_at(client, self._places, which, timeout_s)

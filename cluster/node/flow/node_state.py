@@ -35,7 +35,7 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """For the flow thread. As a container, it has the keys that are in flight in either lifecycle core."""
+    """The node's state as the flow thread sees it. `key in state` is true for a key in flight in either lifecycle core."""
 
     def __init__(self, context: FlowContext, fast_path: FastPath, life: TaskLife) -> None:
         self._context, self._handlers = context, context.executor.handlers
