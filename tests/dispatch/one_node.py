@@ -101,9 +101,14 @@ class OneNode:
         found: list[Instruction] = []
         for _ in range(round(seconds / step_s)):
             self.now += step_s
-            found += (instructions := self.queues.turn(*self.time, is_connected=True))
-            for request in only(Reread, instructions):
-                found += self.queues.hear(Fetched(request, *self.log.read(*request[3:])), *self.time)
+            found += self.answer_rereads(self.queues.turn(*self.time, is_connected=True))
+        return found
+
+    def answer_rereads(self, instructions: list[Instruction]) -> list[Instruction]:
+        """Answer each reread once, as the scanner does. Return `instructions` and those that the answers cause."""
+        found = list(instructions)
+        for request in only(Reread, instructions):
+            found += self.queues.hear(Fetched(request, *self.log.read(*request[3:])), *self.time)
         return found
 
 

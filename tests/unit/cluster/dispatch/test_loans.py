@@ -7,7 +7,7 @@ from typing import Any
 
 import msgpack
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.cluster.engine.dispatch.instructions import Deliver, Instruction, Send
@@ -164,7 +164,7 @@ def damaged(draw: st.DrawFn) -> bytes:
     return bytes(msgpack.packb(fields))
 
 
-@settings(deadline=None)
+@example([encode_message(Loan(1, 1, TOPIC, 0, [0], [b""]))])  # its body is read from Kafka, and is not found
 @given(st.lists(MESSAGES.map(encode_message) | damaged(), max_size=15))
 def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[bytes]) -> None:
     node, reported = OneNode(), set[int]()
@@ -174,7 +174,7 @@ def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[by
         if isinstance(message := decode_message(data), Settle):
             reported.update(message.finished)
         instructions = node.dispatch(2) + node.queues.receive("peer", data, *node.time, may_lend=True)
-        for each in only(Deliver, instructions + node.run(0.1)):
+        for each in only(Deliver, node.answer_rereads(instructions) + node.run(0.1)):
             node.queues.give_back(each.records.place, each.records.offsets)
     node.run(2 * SILENCE_S, 0.5)
     [count] = node.queues.summary.counts or [None]
