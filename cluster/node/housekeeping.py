@@ -79,6 +79,7 @@ class Housekeeping:
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
             index=self._flow.summary,
             delayed=self._topics.delayed,
+            has_waiters=self._flow.has_waiters,
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)
                 for one in self._reports.newest(PROGRESS_MAX)

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.cluster.engine.life.events import Claimed, DoubtAnswered, Executed, FailAnswered, ReleaseAnswered
 from quorate.cluster.engine.life.instructions import Claim, Doubt, Execute, ExecuteUnclaimed, Fail, Release
-from quorate.cluster.engine.life.ledger_calls import AGAIN_S, CALL_KEYS_MAX, GATHER_S, LedgerCalls
+from quorate.cluster.engine.life.ledger_calls import AGAIN_S, CALL_KEYS_MAX, GATHER_S, UNAWAITED_GATHER_S, LedgerCalls
 from quorate.consensus import Claim as Entry
 from quorate.consensus import ClaimKind, ConsensusError, Decision, ExecuteAnswer, NoQuorum, OutcomeUnknown, operations
 from quorate.consensus.operations import Operation
@@ -135,6 +135,22 @@ def test_marks_gather_a_moment_after_each_call() -> None:
     assert 0 < story.asking.wait_s(story.now, 1.0) <= GATHER_S
     story.now += GATHER_S
     assert story.send() == ["execute", "execute"]
+
+
+@pytest.mark.parametrize("is_awaited_later", [False, True])
+def test_marks_that_nothing_waits_for_are_sent_less_often(is_awaited_later: bool) -> None:
+    story = Story()
+    story.asking.is_awaited = False
+    assert story.send(ExecuteUnclaimed(keys=[1], outcome="done")) == ["execute"]
+    story.answer()
+    story.now += GATHER_S
+    assert story.send(ExecuteUnclaimed(keys=[2], outcome="done")) == []
+    assert story.asking.wait_s(story.now, 1.0) == pytest.approx(UNAWAITED_GATHER_S - GATHER_S)
+    if is_awaited_later:
+        story.asking.is_awaited = True
+    else:
+        story.now += UNAWAITED_GATHER_S
+    assert story.send() == ["execute"]
 
 
 def test_an_unknown_outcome_is_repeated_under_its_id_and_gives_the_first_answer() -> None:

@@ -61,7 +61,7 @@ class Node:
         self.inbox = Inbox(partial(self._turn_in, TURN_S))
         self.scanner, self.delayer = Scanner(world, self), Delayer(world)
         self.workers = Workers(world, self, is_special=is_special)
-        directory = SimpleNamespace(all_know_zones=True, has=HANDLERS.__contains__)
+        directory = SimpleNamespace(has_waiters=False, has=HANDLERS.__contains__)
         settings = SimpleNamespace(prefix=PREFIX, name=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.partitioner import TOGETHER, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
 from quorate.cluster.kafka.writing.producer import (
     PRODUCER_QUEUE_RECORDS_MAX,
     Answer,
@@ -89,12 +89,12 @@ def test_a_full_queue_refuses_what_is_too_much_at_once(lonely: TaskProducer) -> 
 def test_the_first_records_of_a_new_topic_go_to_the_partitions_of_their_keys(
     producer: TaskProducer, kafka: str, topic_prefix: str
 ) -> None:
-    topic, keys = f"{topic_prefix}.tasks", [encode_key(key) for key in range(1, 41)]
+    topic, keys = f"{topic_prefix}.tasks", [encode_key(key) for key in range(1, 4_000, 100)]
     ensure_topics(kafka, [topic])
     assert set(producer.produce_many([(topic, key, b"value") for key in keys], timeout_s=WITHIN_S)) == {None}
     with closing(whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)) as consumer:
         found = {record.key(): record.partition() for record in consumer.consume(len(keys), WITHIN_S)}
-    assert found == {key: partition_of(key, TOGETHER, PARTITIONS) for key in keys}
+    assert found == {key: partition_of(key, TASKS_TOGETHER, PARTITIONS) for key in keys}
 
 
 def test_a_task_that_waits_for_the_partition_count_fails_after_the_timeout(lonely: TaskProducer) -> None:

@@ -78,6 +78,10 @@ class TaskQueues:
         """Return how many tasks wait here or are on offer, by handler and kind."""
         return self._index.waiting + self._borrower.offered()
 
+    @property
+    def is_handing_over(self) -> bool:
+        return bool(self._upkeep.leaving)
+
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
         return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)

@@ -1,11 +1,11 @@
-"""Instructions to the ledger on their way: gathered, sent as few calls, asked again until their answers are known (pure).
+"""Groups the lifecycle cores' instructions into few ledger calls, and repeats each call until it is answered (pure).
 
-Somebody waits for a claim and for a release, so they leave at once, unless so many calls are open that the next answer soon makes room.
-For the others only an offset waits, and a caller of `result`: an entry costs as much as 400 keys in it and wakes eight threads, so
-they gather for ten milliseconds; the first after a pause goes at once.
+A task waits for its claim or release, so those are sent immediately, unless several such calls are already in flight.
+Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is still
+sent immediately.
 
-A call whose outcome is unknown is repeated under its id. Where the ledger has forgotten even that, and after a refusal, it is asked anew:
-each of these calls may take effect a second time without harm, and what a second answer says is true when it is given.
+A call with an unknown outcome is repeated under its ID. If the ledger has forgotten the ID, or has refused the call, a new
+call is made. That is safe, because each of these operations can be applied twice.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError
 CALL_KEYS_MAX = 4096  # what one operation of the ledger takes
 CALLS_IN_FLIGHT_MAX = 4  # of each sort
 GATHER_S = 0.010
+UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
 AGAIN_S = 0.2  # after a call that got no answer
 
 Asked = Claim | Release | Fail | Execute | ExecuteUnclaimed | Doubt
@@ -55,6 +56,7 @@ class CallKind(enum.StrEnum):  # hashed in C
 AT_ONCE = (CallKind.CLAIM, CallKind.RELEASE)
 OF_KEYS = (CallKind.EXECUTE_UNCLAIMED, CallKind.DOUBT)
 Queue = tuple[CallKind, str]  # and the outcome, or why
+_PLAIN_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,9 +69,12 @@ class _Call:
 
 
 class LedgerCalls:
-    """`heard()` is called by any thread when an answer has come that a task waits for. What is gathered is bounded by what is in flight.
+    """The calls of one lifecycle core. `heard()` is called, on any thread, when an answer arrives that a task waits for.
 
-    `repeats` counts calls that were asked again."""
+    Attributes:
+        is_awaited: Whether a caller or a handover may be waiting for marks. If not, they are sent less often.
+        repeats: The number of repeated calls.
+    """
 
     def __init__(self, ledger: Ledger, heard: Callable[[], None]) -> None:
         self._ledger, self._heard = ledger, heard
@@ -78,6 +83,8 @@ class LedgerCalls:
         self._due: dict[Queue, float] = {}
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
         self._again: list[tuple[float, _Call, str]] = []
+        self._unawaited_due = 0.0
+        self.is_awaited = True
         self.repeats = 0
 
     def add(self, instruction: Asked) -> None:
@@ -103,7 +110,7 @@ class LedgerCalls:
             return longest_s
         if self._open:
             longest_s = min(longest_s, GATHER_S)
-        hours = [self._due.get(queue, now) for queue in self._gathered if self._has_room(queue)]
+        hours = [self._due_at(queue, now) for queue in self._gathered if self._has_room(queue)]
         hours += [at for at, _, _ in self._again]
         return min([longest_s, *(max(0.0, at - now) for at in hours)])
 
@@ -117,7 +124,7 @@ class LedgerCalls:
                 self._follow(call, self._ledger.repeat_future(call_id))
         self._due = {queue: at for queue, at in self._due.items() if at > now}
         for queue in list(self._gathered):
-            if self._due.get(queue, now) <= now:
+            if self._due_at(queue, now) <= now:
                 self._send(queue, now)
 
     def events(self, now: float) -> list[Event]:
@@ -157,6 +164,12 @@ class LedgerCalls:
             del self._gathered[queue]
         if queue[0] not in AT_ONCE:
             self._due[queue] = now + GATHER_S
+        if queue == _PLAIN_MARKS:
+            self._unawaited_due = now + UNAWAITED_GATHER_S
+
+    def _due_at(self, queue: Queue, now: float) -> float:
+        due = self._due.get(queue, now)
+        return due if self.is_awaited or queue != _PLAIN_MARKS else max(due, self._unawaited_due)
 
     def _has_room(self, queue: Queue) -> bool:
         return self._open.get(queue, 0) < CALLS_IN_FLIGHT_MAX

@@ -16,24 +16,24 @@ class HandlerDirectory:
     Attributes:
         versions: By handler, the parameters of each version, or None where they are unknown.
         modules: By handler, the modules that define it.
-        all_know_zones: Whether all other nodes can decode results with time zones.
+        has_waiters: Whether a caller has recently waited on another node for a task to finish.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
     modules: Mapping[str, Collection[str]] = field(default_factory=dict)
-    all_know_zones: bool = True
+    has_waiters: bool = False
 
     @classmethod
     def of(cls, others: Iterable[NodeNews]) -> Self:
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
-        all_know_zones = True
+        has_waiters = False
         for news in others:
-            all_know_zones &= news.knows_zones
+            has_waiters |= news.has_waiters
             for handler in news.handlers:
                 versions.setdefault(handler, set()).add(news.parameters.get(handler))
                 modules.setdefault(handler, set()).add(news.modules.get(handler, ""))
-        return cls(versions, modules, all_know_zones)
+        return cls(versions, modules, has_waiters)
 
     @property
     def handlers(self) -> Collection[str]:

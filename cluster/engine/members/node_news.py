@@ -38,6 +38,7 @@ class NodeNews:
         run_s: Their mean run times, where measured.
         index: The unfinished tasks in the partitions that it owns.
         delayed: The number of delayed tasks in the cluster. Only the leader reports it.
+        has_waiters: Whether a caller has recently waited on it for a task to finish.
     """
 
     name: str = ""
@@ -51,7 +52,7 @@ class NodeNews:
     run_s: Mapping[str, float] = field(default_factory=dict)
     index: IndexSummary = field(default_factory=IndexSummary)
     delayed: int | None = None
-    knows_zones: bool = True  # false before 0.3, whose clients cannot decode a result with time zones
+    has_waiters: bool = False
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -60,7 +61,7 @@ def encode_news(news: NodeNews) -> bytes:
     told = {
         "name": news.name,
         "api": news.api,
-        "zones": news.knows_zones,
+        "waiters": news.has_waiters,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "parameters": _bounded(news.parameters),
@@ -119,7 +120,7 @@ def decode_news(status: bytes) -> NodeNews:
             run_s={str(name): float(run_s) for name, run_s in told.get("run_s", {}).items()},
             index=_index(*told["index"]) if "index" in told else _parked(*told.get("parked", ({}, 0))),
             delayed=None if told.get("delayed") is None else int(told["delayed"]),
-            knows_zones=bool(told.get("zones", not told)),
+            has_waiters=bool(told.get("waiters")),
             in_hand=tuple(int(key) for key in told.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))

@@ -1,8 +1,9 @@
 """Chooses the partition of a record: always the same one for a key, and the same one for neighboring keys.
 
 The client library sends one request per partition, and a broker handles the requests of a connection in order. A small
-submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so four
-consecutive keys share a partition. The long lanes of legacy topics are spread key by key, as earlier versions expect.
+submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so
+consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner; idle
+nodes borrow from it. The other topics keep the groups that earlier versions expect.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from quorate.cluster.values.topics import LANES
 
 TOGETHER = 4
+TASKS_TOGETHER = 256
 _LONG = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
 # Times this, neighbours are spread evenly, and no stride of keys meets one partition only
 _GOLDEN = 0x9E37_79B9_7F4A_7C15
@@ -19,7 +21,9 @@ KEY_BYTES = 8
 
 def keys_together(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
-    return 1 if not topic.endswith(".tasks") and any(lane in topic for lane in _LONG) else TOGETHER
+    if topic.endswith(".tasks"):
+        return TASKS_TOGETHER
+    return 1 if any(lane in topic for lane in _LONG) else TOGETHER
 
 
 def partition_of(key: bytes, together: int, partitions: int) -> int:

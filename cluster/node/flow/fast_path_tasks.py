@@ -83,8 +83,9 @@ class FastPathTasks:
             case StoreDead(key=int(key)):
                 self.hear(Stored(keys=[key]))
 
-    def turn(self, now: float) -> None:
+    def turn(self, now: float, *, is_awaited: bool) -> None:
         """Process what was stored and marked, and send new marks."""
+        self._calls.is_awaited = is_awaited
         for what, places in self.store.stored(now):
             self._stored(what, places)
         self.store.send_again(now)

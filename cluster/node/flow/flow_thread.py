@@ -38,11 +38,10 @@ from quorate.cluster.values.queues import INDEX_BYTES_MAX, IndexSummary
 from quorate.cluster.values.records import RawRecords, RecordPlace
 from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.executor import Outcome
-from quorate.executor.time_zones import split_zones
 
 TICK_S, IDLE_TICK_S = 0.05, 0.25
 DRAIN_LOOK_S = 0.02
+AWAITED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
 HELD_BYTES_MAX = 256 << 20  # of records in flight; above it, nothing is dispatched
 COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
@@ -99,7 +98,7 @@ class FlowThread:
         self.tenant_news = threading.Event()
         self._turning = threading.Lock()
         self._has_tenants = self._is_connected = False
-        self._publish_s = 0.0
+        self._publish_s = self._awaited_until_s = 0.0
         self._thread = WatchedThread("flow", self._run, failed)
 
     def start(self, delayer: DueSource, connection: Connection) -> None:
@@ -115,6 +114,14 @@ class FlowThread:
     @property
     def summary(self) -> IndexSummary:
         return self._queues.summary
+
+    @property
+    def has_waiters(self) -> bool:
+        """Whether a caller has recently waited on this node for a task to finish."""
+        return time.monotonic() < self._awaited_until_s
+
+    def note_waiter(self) -> None:
+        self._awaited_until_s = time.monotonic() + AWAITED_S
 
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks from a delay tier if there is room. Each is later completed or given back."""
@@ -169,7 +176,8 @@ class FlowThread:
         if self._may_start() and queues.has_candidates():
             bytes_room = HELD_BYTES_MAX - tasks.held_bytes
             self._carry_out(queues.dispatch(tasks.capacity(), bytes_room, now, wall_ms), now)
-        tasks.turn(now)
+        has_waiters = now < self._awaited_until_s or self._context.others.directory().has_waiters
+        tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
         self._settle(now)
         self._carry_out(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
@@ -186,9 +194,7 @@ class FlowThread:
                 tasks.hand_over.done(keys, run_s, now)
             case list():
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
-                tasks.hand_over.ended(
-                    item if self._context.others.directory().all_know_zones else _without_zones(item), now
-                )
+                tasks.hand_over.ended(item, now)
             case Signal():
                 if item is Signal.STOP:
                     tasks.stopping(now)
@@ -266,8 +272,3 @@ class FlowThread:
             }
             self._context.executor.expect(self.waiting)
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX
-
-
-def _without_zones(outcomes: list[Outcome]) -> list[Outcome]:
-    """Remove time zones from results, because a 0.2 node would pass them on to clients that cannot decode them."""
-    return [one._replace(result=split_zones(one.result)[0]) if one.result else one for one in outcomes]

@@ -136,9 +136,12 @@ class TasksInFlight:
     def stopping(self, now: float) -> None:
         self._claimed.hear(claims.Stopping(), now)
 
-    def turn(self, now: float) -> None:
-        """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start."""
-        self._unclaimed.turn(now)
+    def turn(self, now: float, *, is_awaited: bool) -> None:
+        """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
+
+        `is_awaited` says whether anything waits for the marks of these tasks.
+        """
+        self._unclaimed.turn(now, is_awaited=is_awaited or not self.is_running)
         self._report_fast_path(now)
         self._claimed.turn(now)
         self._offer(now)

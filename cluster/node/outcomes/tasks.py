@@ -143,6 +143,7 @@ class NodeTasks:
         deadline = time.monotonic() + timeout_s
         pause_s = WAIT_POLL_S
         open_keys = list(keys)
+        self._flow.note_waiter()
         while True:
             done = self._keys.executed(open_keys)
             open_keys = [key for key, is_done in zip(open_keys, done, strict=True) if not is_done]

@@ -36,6 +36,7 @@ def test_news_arrive_as_they_were_told() -> None:
             cached_bytes=6,
         ),
         delayed=0,
+        has_waiters=True,
         progress={3: ProgressView(done=1.0, total=None, note="é"), 4: ProgressView(done=1.0, total=2.0, note="")},
     )
     assert decode_news(encode_news(news)) == news
@@ -70,7 +71,7 @@ def test_strange_words_are_no_news(strange: bytes) -> None:
 
 
 def test_a_newer_node_may_tell_more() -> None:
-    assert decode_news(b'{"name": "a", "zones": true, "moon": "full"}') == NodeNews(name="a")
+    assert decode_news(b'{"name": "a", "moon": "full"}') == NodeNews(name="a")
 
 
 def test_counts_that_do_not_fit_are_summed_by_lane() -> None:

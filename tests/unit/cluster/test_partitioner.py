@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from quorate.cluster.kafka.writing.partitioner import TOGETHER, keys_together, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, TOGETHER, keys_together, partition_of
 from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.legacy_topics import lane_topic
 from quorate.cluster.values.topics import LANES, tasks_topic
@@ -34,7 +34,13 @@ def test_keys_at_any_stride_meet_all_partitions_evenly(stride: int, partitions: 
 def test_only_tasks_of_long_lanes_are_spread_one_by_one() -> None:
     alone = {lane for lane in LANES if keys_together(lane_topic("shop.long", lane, "normal")) == 1}
     assert alone == {"cpu-long", "io-long"}
-    assert keys_together(tasks_topic("shop.cpu-long.eu")) == TOGETHER
+
+
+def test_a_batch_of_consecutive_tasks_reaches_at_most_two_partitions() -> None:
+    together = keys_together(tasks_topic("shop.cpu-long.eu"))
+    for first in range(1, 2 * TASKS_TOGETHER):
+        assert len({partition_of(encode_key(key), together, 6) for key in range(first, first + 100)}) <= 2
+    assert {partition_of(encode_key(key), together, 6) for key in range(10 * TASKS_TOGETHER)} == set(range(6))
 
 
 def test_of_three_long_tasks_each_has_a_partition_of_its_own() -> None:
