@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from quorate.cluster.engine.load.backlog_counts import LaneLoad
 from quorate.cluster.engine.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
 from quorate.cluster.engine.tables.drains import drained_nodes
+from quorate.cluster.node.code.absent_handlers import AbsentHandlers
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.other_nodes import OtherNodes
@@ -32,6 +33,7 @@ class Housekeeping:
         keys: KeyService,
         executor: Executor,
         others: OtherNodes,
+        absent: AbsentHandlers,
         flow: FlowThread,
         reports: TaskReports,
         backlog: Backlog,
@@ -41,7 +43,7 @@ class Housekeeping:
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._limits, self._keys, self._executor = settings, limits, keys, executor
-        self._others, self._flow, self._topics = others, flow, topics
+        self._others, self._absent, self._flow, self._topics = others, absent, flow, topics
         self._reports, self._backlog, self._chores = reports, backlog, chores
         self._thread = WatchedThread("housekeeping", self._run, failed)
         self.start = self._thread.start
@@ -56,6 +58,7 @@ class Housekeeping:
             self._limits.has_changed.wait(NEWS_EVERY_S)
             self._limits.has_changed.clear()
             self._limits.apply(self._executor)
+            self._absent.look()
             news = self._news()
             self._keys.broadcast_status(encode_news(news))
             self._backlog.count([news, *self._others.refresh()])
@@ -72,6 +75,7 @@ class Housekeeping:
             lanes={} if is_drained else lanes,
             in_hand=self._flow.in_hand(KEYS_MAX),
             handlers=tuple(sorted(self._executor.handlers)),
+            absent=tuple(self._absent.days),
             parameters={
                 name: one.parameters for name, one in self._executor.handlers.items() if one.parameters is not None
             },

@@ -18,6 +18,7 @@ from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
 from quorate.cluster.node.answers import AnswerParts
+from quorate.cluster.node.code.absent_handlers import AbsentHandlers
 from quorate.cluster.node.code.handlers import NodeHandlers
 from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.cluster.node.code.missing_handlers import MissingHandlers
@@ -155,6 +156,7 @@ class Parts:
         )
 
         # Requests of applications and operators.
+        absent = AbsentHandlers(settings.data_dir, executor.handlers)
         submits = Submits(
             prefix,
             keys,
@@ -169,6 +171,7 @@ class Parts:
             rules=limits.rules,
             writes_task_log=upgrade.writes_task_log,
             may_draw=self._owner.is_ours.wait,
+            absent=lambda: absent.days,
         )
         self._history = TaskHistory(kafka, prefix, prompt, notes, node=settings.name, is_kept=settings.history_mb > 0)
         delays = DelayLookup(kafka, prefix)
@@ -261,6 +264,7 @@ class Parts:
             keys,
             executor,
             others,
+            absent,
             self._flow,
             core.reports,
             backlog,

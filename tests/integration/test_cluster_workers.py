@@ -8,6 +8,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,8 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.code.absent_handlers import FILE_NAME
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration.executor_desk import await_that
 
@@ -30,14 +33,14 @@ class Ground:
 
     def __init__(self, folder: Path, kafka: str, address: str) -> None:
         self._address = address
-        self._cluster = LocalCluster(
+        self.cluster = LocalCluster(
             folder / "cluster",
             1,
             ("quorate.cluster.local.demo_handlers",),
             kafka=kafka,
             prefix=f"t{uuid.uuid4().hex[:12]}",
         )
-        (node,) = self._cluster.up()["nodes"]
+        (node,) = self.cluster.up()["nodes"]
         self.client = Client(node["api"])
         self.folder = folder / "lines"
         self.folder.mkdir()
@@ -72,7 +75,7 @@ class Ground:
         self.client.close()
         for worker in self.workers:
             worker.send_signal(signal.SIGTERM)
-        self._cluster.down()
+        self.cluster.down()
         for worker in self.workers:
             worker.wait(20.0)
         self._log.close()
@@ -126,6 +129,31 @@ def test_a_task_that_reaches_its_worker_too_late_has_expired(ground: Ground) -> 
     handle = ground.client.submit("once", str(ground.folder), "", expires_s=0.001)
     assert ground.ended(handle.key) is TaskState.EXPIRED
     assert ground.lines(handle.key) == []
+
+
+def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
+    tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (address,) = free_addresses(1)
+    monkeypatch.setenv("QUORATE_WORKERS_LISTEN", address)
+    monkeypatch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
+    with closing(Ground(tmp_path, kafka, address)) as ground:
+        # Given that the only worker has left
+        worker = ground.start_worker()
+        await_that((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
+        worker.terminate()
+        worker.wait(WITHIN_S)
+        # When tasks are submitted before and after a restart
+        keys = [ground.submit("once", "")]
+        ground.cluster.restart_node("node1", timeout_s=WITHIN_S)
+        keys.append(ground.submit("once", ""))
+        with pytest.raises(Refused):
+            ground.submit("never_declared", "")
+        # Then an autoscaler sees work, and a new worker runs each task once
+        await_that(lambda: sum(one.work_s for one in ground.client.lanes()[0].backlog) > 0, "no work is reported")
+        ground.start_worker()
+        assert [ground.ended(key) for key in keys] == [TaskState.DONE] * 2
+        assert [ground.lines(key) for key in keys] == [["run-1", "effect"]] * 2
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back

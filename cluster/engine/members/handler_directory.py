@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -16,24 +16,25 @@ class HandlerDirectory:
     Attributes:
         versions: By handler, the parameters of each version, or None where they are unknown.
         modules: By handler, the modules that define it.
+        absent: Handlers of remote workers that have not connected since their node restarted.
         has_waiters: Whether a caller has recently waited on another node for a task to finish.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
     modules: Mapping[str, Collection[str]] = field(default_factory=dict)
+    absent: Collection[str] = ()
     has_waiters: bool = False
 
     @classmethod
-    def of(cls, others: Iterable[NodeNews]) -> Self:
+    def of(cls, others: Sequence[NodeNews]) -> Self:
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
-        has_waiters = False
         for news in others:
-            has_waiters |= news.has_waiters
             for handler in news.handlers:
                 versions.setdefault(handler, set()).add(news.parameters.get(handler))
                 modules.setdefault(handler, set()).add(news.modules.get(handler, ""))
-        return cls(versions, modules, has_waiters)
+        absent = {handler for news in others for handler in news.absent}
+        return cls(versions, modules, absent, any(news.has_waiters for news in others))
 
     @property
     def handlers(self) -> Collection[str]:

@@ -33,7 +33,8 @@ class NodeNews:
         lanes: Its slots and mean run time by lane.
         in_hand: The keys that are running or queued in its executor.
         handlers: The handlers that it can run.
-        parameters: Their parameters, where known.
+        absent: The handlers that its remote workers had before its restart.
+        parameters: The handlers' parameters, where known.
         modules: The modules that define them.
         run_s: Their mean run times, where measured.
         index: The unfinished tasks in the partitions that it owns.
@@ -47,6 +48,7 @@ class NodeNews:
     in_hand: Sequence[int] = ()
     progress: Mapping[int, ProgressView] = field(default_factory=dict)
     handlers: Sequence[str] = ()
+    absent: Sequence[str] = ()
     parameters: Mapping[str, str] = field(default_factory=dict)
     modules: Mapping[str, str] = field(default_factory=dict)
     run_s: Mapping[str, float] = field(default_factory=dict)
@@ -64,6 +66,7 @@ def encode_news(news: NodeNews) -> bytes:
         "waiters": news.has_waiters,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
+        "absent": list(news.absent[:HANDLERS_MAX]),
         "parameters": _bounded(news.parameters),
         "modules": _bounded(news.modules),
         "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
@@ -115,6 +118,7 @@ def decode_news(status: bytes) -> NodeNews:
                 for lane, (slots, mean_s) in told.get("lanes", {}).items()
             },
             handlers=tuple(str(name) for name in told.get("handlers", ())),
+            absent=tuple(str(name) for name in told.get("absent", ())),
             parameters={str(name): str(text) for name, text in told.get("parameters", {}).items()},
             modules={str(name): str(text) for name, text in told.get("modules", {}).items()},
             run_s={str(name): float(run_s) for name, run_s in told.get("run_s", {}).items()},

@@ -70,10 +70,6 @@ class ReliableStore(Generic[What]):
             for sent in due:
                 self._send(sent)
 
-    @property
-    def is_repeating(self) -> bool:
-        return bool(self._again)
-
     def _send(self, sent: _Sent[What]) -> None:
         if self._is_wanted is not None:
             wanted = [at for at, place in enumerate(sent.places) if self._is_wanted(sent.what, place)]

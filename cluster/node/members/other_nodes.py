@@ -32,5 +32,5 @@ class OtherNodes:
         away = set(self._keys.away())
         told = sorted((age_s, peer, status) for peer, (age_s, status) in self._keys.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in told if age_s < NEWS_OLD_S]
-        self._directory = HandlerDirectory.of(news for _, _, news in recent)
+        self._directory = HandlerDirectory.of([news for _, _, news in recent])
         return [news for age_s, peer, news in recent if age_s < NEWS_CURRENT_S and peer not in away]

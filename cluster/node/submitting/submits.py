@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -70,6 +70,7 @@ class Submits:
         lane_for: Returns the current lane of a handler and kind.
         writes_task_log: Returns whether the cluster has switched to the task topic.
         may_draw: Waits up to the given seconds until keys may be issued, and returns whether they may.
+        absent: Returns the handlers that this node's remote workers had before its restart.
     """
 
     def __init__(
@@ -88,10 +89,11 @@ class Submits:
         rules: Callable[[], OperatorRules],
         writes_task_log: Callable[[], bool],
         may_draw: Callable[[float], bool] = lambda _timeout_s: True,
+        absent: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self._prefix, self._keys = prefix, keys
         self._producer, self._prompt_producer, self._safe_producer = producer, prompt_producer, safe_producer
-        self._blocks, self._may_draw = KeyBlocks(keys), may_draw
+        self._blocks, self._may_draw, self._absent = KeyBlocks(keys), may_draw, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
@@ -321,7 +323,8 @@ class Submits:
     def _refuse_names(self, handler: str, priority: str) -> Submitted | None:
         if handler in self._handlers and priority in PRIORITIES:
             return None
-        return refuse_names(handler, priority, {*self._handlers, *self._directory().handlers})
+        others = self._directory()
+        return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
         own = self._handlers.get(handler)

@@ -28,6 +28,7 @@ def test_news_arrive_as_they_were_told() -> None:
         lanes={"cpu-short": LaneLoad(slots=2, mean_s=0.5)},
         in_hand=(2**62, 3),
         handlers=("mail", "pdf"),
+        absent=("resize",),
         run_s={"pdf": 0.25},
         index=IndexSummary(
             counts=(QueueCount("pdf", "big", "cpu-long", 7, 2, 1, 3, 99),),

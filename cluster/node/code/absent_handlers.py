@@ -1,0 +1,55 @@
+"""Remembers the handlers of remote workers across a restart of the node (shell).
+
+Their submits are then accepted before any worker has connected, so that an autoscaler can start the first worker.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+from quorate.executor import Handler
+
+FILE_NAME = "remote-handlers.json"
+DAY_S = 86_400
+REMEMBERED_DAYS = 30
+
+_log = logging.getLogger(__name__)
+
+
+class AbsentHandlers:
+    """One thread calls `look`. `loaded` is the executor's current mapping of handlers.
+
+    Attributes:
+        days: The handlers that were stored before the restart and have not been loaded since, each with the day on which
+            it was last loaded, counted from the Unix epoch. Any thread may read this.
+    """
+
+    def __init__(self, data_dir: Path, loaded: Mapping[str, Handler]) -> None:
+        self._path, self._loaded = data_dir / FILE_NAME, loaded
+        self.days: Mapping[str, int] = {}
+        try:
+            self.days = {name: int(day) for name, day in json.loads(self._path.read_bytes()).items()}
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError, TypeError, AttributeError, OverflowError) as error:
+            _log.warning("remote_handlers_not_read path=%s why=%s", self._path, error)
+        self._stored = self.days
+        self.look()
+
+    def look(self) -> None:
+        """Follow the loaded handlers, and store their names if anything has changed."""
+        today, loaded = int(time.time()) // DAY_S, dict(self._loaded)
+        recent = {name: day for name, day in self.days.items() if today - day <= REMEMBERED_DAYS}
+        self.days = {name: day for name, day in recent.items() if name not in loaded}
+        known = {**self.days, **{name: today for name, handler in loaded.items() if handler.source.is_remote}}
+        if known != self._stored:
+            self._stored, fresh = known, self._path.with_suffix(".new")
+            try:
+                fresh.write_text(json.dumps(known), encoding="utf-8")
+                fresh.replace(self._path)
+            except OSError as error:
+                _log.warning("remote_handlers_not_stored path=%s why=%s", self._path, error)
