@@ -1,1 +1,1 @@
-"""Kafka as the store of tasks: producer, consumers, offsets, topics."""
+"""Kafka as the task store: producers, consumers, offsets and topics."""

@@ -1,7 +1,7 @@
-"""What is wrong when a secured Kafka does not let a node in, said in one sentence and within seconds (shell).
+"""Diagnoses within seconds why a secured Kafka rejects a node (shell).
 
-The client library tries again for ever and only says that no broker answers. What the broker answered comes beside it, as events: they are
-collected here, and a refusal that stands after a second try is an error of the settings, not a broker that is away.
+The client library retries forever and reports only that no broker answers. The broker's reason arrives separately, in
+error events, which are collected here. A refusal that persists on a second try is a settings error, not an outage.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.legacy_topics import legacy_topics
 
-ROUND_S = 0.5  # a refusal is heard only between two rounds
-ROUND_MAX_S = 8.0  # and an answer that takes longer than its round is never heard, so they grow
-START_WITHIN_S = 60.0  # brokers, and their names, that come up beside the nodes
+ROUND_S = 0.5  # refusals are delivered only between two metadata requests
+ROUND_MAX_S = 8.0  # the timeout doubles up to this, or a slow answer would never arrive
+START_WITHIN_S = 60.0  # brokers and their DNS names may come up at the same time as the nodes
 FIRST_ROUND_S = 3.0
-RIGHTS_WITHIN_S = 3.0  # a coordinator that is moving; what it does not tell by then shows when offsets are committed
+RIGHTS_WITHIN_S = 3.0  # for a coordinator that is moving; an ACL that is missed here shows at the first commit
 AGAIN_S = 0.2
 SAY_AGAIN_S = 60.0
 EVENT = re.compile(
@@ -36,7 +36,10 @@ _log = logging.getLogger(__name__)
 
 
 class Refusals:
-    """`error_cb` of a client: called by the thread that polls it. `say`: hears of each refusal, as a sentence, at most once a minute."""
+    """The `error_cb` of a client, called by the thread that polls it.
+
+    `say` receives the explanation of a refusal, at most once a minute.
+    """
 
     def __init__(self, access: KafkaAccess, say: Callable[[str], None] | None = None) -> None:
         self._access, self._say = access, say
@@ -57,17 +60,17 @@ class Refusals:
 
     @property
     def hung_up(self) -> bool:
-        """Something listens, and closes the connection without a word."""
+        """Whether the port accepts connections but closes them without answering."""
         return self._is_down and not self._is_away
 
 
 def log_refusal(sentence: str) -> None:
-    """For clients of a running node, whose password or certificate may be replaced while it works."""
+    """Log a refusal on a running node, whose password or certificate may have been replaced since it started."""
     _log.error("kafka_refuses_this_node why=%s", sentence)
 
 
 def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
-    """None: no refusal, but a broker that is away or moves."""
+    """Explain an authentication or TLS error. Return None for other errors, such as a broker being down."""
     found = EVENT.fullmatch(error.str())
     broker, reason = (found["broker"], found["reason"]) if found else (None, error.str())
     where, reason = f"Kafka at {broker or access}", access.without_secrets(reason)
@@ -95,7 +98,10 @@ def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
 
 
 def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, Any]:
-    """An admin client, and what it was told of the topics. Raises `SettingsError` when Kafka refuses us, else `Unavailable`."""
+    """Return an admin client and the cluster metadata.
+
+    Raises `SettingsError` if Kafka refuses access or a property is invalid, and `Unavailable` on a timeout.
+    """
     access = KafkaAccess.of(kafka)
     refusals = Refusals(access)
     try:
@@ -124,7 +130,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
 
 
 def await_kafka(kafka: KafkaAccess | str) -> None:
-    """Until a broker answers; says that it waits. Raises `SettingsError` when Kafka refuses us, and at last `Unavailable`."""
+    """Wait until a broker answers. Raises `SettingsError` if Kafka refuses access, and `Unavailable` on a timeout."""
     try:
         connect(kafka, FIRST_ROUND_S)
     except Unavailable as error:
@@ -165,7 +171,7 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
 
 
 def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]:
-    """By name; what Kafka could not tell in time is left out."""
+    """Return the authorized operations by resource name, omitting resources that Kafka did not report in time."""
     deadline = time.monotonic() + RIGHTS_WITHIN_S
     while True:
         found: dict[str, set[Any]] = {}
@@ -179,7 +185,7 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
                     found[name] = set()
                 is_moving = is_moving or code in MOVES
             else:
-                if allowed:  # an old broker tells none
+                if allowed:  # old brokers report none
                     found[name] = set(allowed)
         if not is_moving or time.monotonic() >= deadline:
             return found

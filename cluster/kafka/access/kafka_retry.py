@@ -1,7 +1,7 @@
-"""Questions to Kafka that are asked again while who has to answer them is moving (shell).
+"""Retries Kafka requests while a partition leader or group coordinator is moving (shell).
 
-A broker that has just started, has just lost a neighbour or was just given a new topic says for a moment that it is not, not yet or no
-longer the leader or the coordinator. That is no failure: the library finds the right one meanwhile.
+After a broker starts or fails, or a topic is created, a broker may briefly answer that it is not the leader or
+coordinator. The client library finds the right broker in the meantime.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TypeVar
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 AGAIN_S = 0.1
-# What Kafka's protocol calls retriable because the metadata of the one who asks, or of the one who is asked, is behind.
+# The errors that are retriable because the client's or the broker's metadata is out of date.
 MOVES = frozenset(
     (
         KafkaError.NOT_COORDINATOR,
@@ -33,7 +33,7 @@ Answer = TypeVar("Answer")
 
 
 def ask_while_it_moves(ask: Callable[[float], Answer], timeout_s: float) -> Answer:
-    """What `ask` returns; it is told how many seconds are left. Raises its `KafkaException` when that is no move, or the time is over."""
+    """Return `ask(seconds_left)`, retrying errors in `MOVES`. Raises `KafkaException` on other errors or a timeout."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
@@ -45,5 +45,5 @@ def ask_while_it_moves(ask: Callable[[float], Answer], timeout_s: float) -> Answ
 
 
 def stands_between(consumer: Consumer, part: TopicPartition, timeout_s: float) -> tuple[int, int]:
-    """The first offset of a partition and the one after its last. Raises `KafkaException`."""
+    """Return the low and high watermarks of a partition. Raises `KafkaException`."""
     return ask_while_it_moves(lambda left_s: consumer.get_watermark_offsets(part, timeout=left_s), timeout_s)

@@ -1,9 +1,10 @@
-"""Offsets wait for the disks under their marks: of use with `--sync interval` (shell: a lock, and the ledger's answers).
+"""Delays offset commits until the corresponding marks are on disk, for `--sync interval` (shell).
 
-There a mark is answered before it is on a disk. Were the offset of its record committed at once, and the power of all nodes gone within the
-interval, the task would be neither executed nor ever delivered again. So an offset is committed only when a flush has come back that began
-after its record was completed: a call of the ledger whose entry, and all before it, is on the disks of a majority. One flush serves all
-that asked while the one before it was under way, so they are few, whatever the load.
+In that mode a mark is acknowledged before it is on disk. If its offset were committed immediately and all nodes lost
+power within the interval, the task would be neither marked nor delivered again. An offset is therefore committed only
+after a flush that started after its record was completed. A flush is a ledger call that returns when its entry and all
+earlier ones are on the disks of a quorum. One flush serves all callers that asked during the previous one, so flushes
+are few under any load.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ LOOK_AGAIN_S = 0.05  # how often a waiting caller restarts a failed flush
 
 
 class FlushBarrier:
-    """Any thread. `start` begins a flush; None: each mark is on the disks before it is answered, so there is nothing to wait for."""
+    """Tracks the ledger's flushes. Any thread may call these methods.
+
+    `start` starts a flush. Pass None if every mark is on disk before it is acknowledged, so that nothing has to wait.
+    """
 
     def __init__(self, start: Callable[[], Future[None]] | None) -> None:
         self._start = start
@@ -36,7 +40,7 @@ class FlushBarrier:
         return self._begin()
 
     def is_over(self, ticket: int) -> bool:
-        """Begins it, unless one was begun that has not failed."""
+        """Return whether the ticket's flush has succeeded. If not, start a flush unless one is running."""
         with self._changed:
             if ticket <= self._over:
                 return True
@@ -46,7 +50,7 @@ class FlushBarrier:
         return False
 
     def wait(self, ticket: int, timeout_s: float) -> bool:
-        """`timeout_s` 0 or less: looks once."""
+        """Return whether the ticket's flush succeeds within `timeout_s`. A timeout of 0 or less checks once."""
         deadline = time.monotonic() + timeout_s
         while not self.is_over(ticket):
             with self._changed:

@@ -1,24 +1,25 @@
-"""Which leader of a partition took the records that were read of it (pure).
+"""Tracks the leader epochs of the records that were read from one partition (pure).
 
-Committed with an offset, its epoch lets Kafka tell the next reader that a later leader's log is shorter: without it that one would begin
-at the offset, beyond new records. An epoch that is too high is harmless, one that is too low would send readers back for nothing.
+The epoch is committed with an offset, so that the next consumer can detect that a later leader truncated the log.
+Without it, that consumer would start at the offset and skip new records. An epoch that is too high is harmless, and one
+that is too low would cause needless rereading.
 """
 
 from __future__ import annotations
 
 from collections import deque
 
-UNKNOWN = -1  # as the client library writes it: offsets are then committed without one
+UNKNOWN = -1  # the client library's value for a commit without an epoch
 
 
 class LeaderEpochs:
     __slots__ = ("_begun",)
 
     def __init__(self) -> None:
-        self._begun: deque[tuple[int, int]] = deque()  # an epoch, and the first offset that was read in it
+        self._begun: deque[tuple[int, int]] = deque()  # (first offset read in an epoch, that epoch)
 
     def read(self, first: int, epoch: int | None) -> None:
-        """`epoch`: of the last of the records that were read together, which begin at `first`."""
+        """Record a batch that starts at offset `first` and whose last record has `epoch`."""
         if epoch is not None and epoch >= 0 and (not self._begun or epoch > self._begun[-1][1]):
             self._begun.append((first, epoch))
 

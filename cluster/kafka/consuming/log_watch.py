@@ -1,7 +1,7 @@
-"""Partitions whose log became shorter: a broker that lagged behind leads one now, and what it did not have is gone (pure).
+"""Detects log truncation, which happens when a lagging broker becomes the leader of a partition (pure).
 
-New records get the offsets of lost ones again. Offsets alone cannot tell them from records that are read a second time; the epoch of the
-leader that took them can, as it only grows.
+New records then reuse the offsets of lost ones. Offsets alone cannot distinguish them from records that are read twice,
+but the leader epoch can, because it only increases.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class LogWatch:
 
     def is_shorter(self, place: Place, offset: int, epoch: int | None) -> bool:
         """Note the next record that was read. Return true once for each truncation."""
-        if epoch is None or epoch < 0:  # a broker that does not tell
+        if epoch is None or epoch < 0:  # the broker does not report epochs
             return False
         last_epoch, end = self._seen.get(place, (epoch, offset))
         is_shorter = epoch > last_epoch and offset < end
@@ -35,7 +35,7 @@ class LogWatch:
         return is_shorter
 
     def epoch_before(self, place: Place, offset: int) -> int:
-        """To be committed with `offset`."""
+        """Return the leader epoch to commit with `offset`."""
         epochs = self._epochs.get(place)
         return UNKNOWN if epochs is None else epochs.before(offset)
 

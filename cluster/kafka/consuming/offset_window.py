@@ -1,8 +1,8 @@
-"""Offsets completed in any order -> the one offset that may be committed.
+"""Computes the offset that may be committed when records are completed out of order.
 
-A partition's window holds every delivered record that is not completed. The low watermark is the first open offset, or the
-offset after the last delivered one. Offsets need not be contiguous (compaction leaves gaps). Nothing is ever committed past
-an open record, so a crash re-delivers it.
+The low watermark is the first uncompleted offset, or else the offset after the last delivered record. Offsets need not
+be contiguous, because compaction leaves gaps. A commit never passes an uncompleted record, so that record is delivered
+again after a crash.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from operator import lt
 
 
 class OffsetWindow:
-    """One assignment of one partition. Amortised O(1) per record; holds one integer an open record."""
+    """The offsets of one assignment of one partition, from its low watermark on. Amortized O(1) per record."""
 
     __slots__ = ("_done", "_order", "_position", "committed")
 
@@ -24,21 +24,21 @@ class OffsetWindow:
         self.committed: int | None = None
 
     def __len__(self) -> int:
-        """Records between the low watermark and the last delivered one, completed or not."""
+        """Return the number of records from the low watermark to the last delivered one, completed or not."""
         return len(self._order)
 
     @property
     def position(self) -> int:
-        """What may come next has this offset or a higher one."""
+        """The lowest offset that may be delivered next."""
         return self._position or 0
 
     @property
     def open_records(self) -> int:
-        """Delivered and not completed."""
+        """The number of records that were delivered but not completed."""
         return len(self._order) - len(self._done)
 
     def deliver(self, offsets: Sequence[int]) -> None:
-        """Raises `ValueError`, and takes none, unless the offsets of one assignment rise."""
+        """Add delivered offsets. Raises `ValueError`, and adds none, unless each is higher than all before it."""
         position = self._position
         if position is not None and offsets[0] < position:
             raise ValueError(f"offset {offsets[0]} delivered again; expected {position} or more")
@@ -48,7 +48,7 @@ class OffsetWindow:
         self._position = offsets[-1] + 1
 
     def complete(self, offsets: Sequence[int]) -> None:
-        """A second completion of the same offset, or one below the watermark, changes nothing."""
+        """Complete offsets, ignoring those that are already completed or below the low watermark."""
         order, done = self._order, self._done
         if not order:
             return
@@ -60,7 +60,7 @@ class OffsetWindow:
             done.discard(order.popleft())
 
     def to_commit(self) -> int | None:
-        """The offset to commit if it has moved since the last `mark_committed`, else None."""
+        """Return the offset to commit, or None if it has not changed since `mark_committed`."""
         watermark = self._order[0] if self._order else self._position
         return None if watermark is None or watermark == self.committed else watermark
 

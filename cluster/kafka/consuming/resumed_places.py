@@ -1,9 +1,9 @@
-"""Where a partition that came to this node is read on, though its log may have been cut meanwhile (shell).
+"""Checks whether a newly assigned partition was truncated since its offset was committed (shell).
 
-A committed offset carries the epoch of the leader that took the record before it. The client library begins there without comparing it with
-the log; it does so only after a seek to an offset with its epoch, and then goes back to where the log was cut. So the first record of a
-partition decides: if its leader is the one that took the record before, nothing is missing between them. Else the library is made to look.
-A log that grew again to the very offset that was committed is found out by its next record.
+A committed offset carries the leader epoch of the record before it. The client library compares that epoch with the log
+only after an explicit seek, and then rewinds to the truncation point. If the first record that is read has the
+committed epoch, nothing is missing; otherwise this module seeks. If the log has grown back to exactly the committed
+offset, its next record reveals the truncation.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class ResumedPlaces:
         self._new -= {(part.topic, part.partition) for part in parts}
 
     def whole(self, messages: Sequence[Message]) -> Sequence[Message]:
-        """Without those of partitions that are read again from another place, or because Kafka did not tell what is committed."""
+        """Return `messages` without those of partitions that were rewound, for validation or after a failed request."""
         if not self._new:
             return messages
         firsts: dict[Place, Message] = {}

@@ -1,8 +1,8 @@
 """Reads the consumer lag of topics, and where their partitions begin and end (shell).
 
 An `AdminClient` must not be used for this, because it can crash the process: when asked for committed offsets while the
-coordinator is starting or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it does
-not know (seen with librdkafka 2.16.0). A node's own consumers do not answer while another thread polls them. These
+coordinator is starting or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it
+does not know (seen with librdkafka 2.16.0). A node's own consumers do not answer while another thread polls them. These
 classes therefore have a consumer that subscribes to nothing.
 """
 
@@ -21,7 +21,7 @@ from quorate.cluster.kafka.queries.group_offsets import Place, committed_of, sil
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
-PARTITIONS_EVERY_S = 60.0  # partitions may be added by hand; a topic that was made later must be found
+PARTITIONS_EVERY_S = 60.0  # partitions may be added manually, and topics may be created later
 MONITOR_S = 0.5
 
 
@@ -38,9 +38,9 @@ class LagReader:
         self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), group))
         self._places: list[Place] = []
         self._places_until = 0.0
-        self.committed: dict[Place, int] = {}  # as of the last `read`, as are
+        self.committed: dict[Place, int] = {}  # this and the next two are as of the last `read`
         self.ends: dict[Place, int] = {}
-        self.open: dict[Place, int] = {}  # how many records are not completed
+        self.open: dict[Place, int] = {}  # the number of uncommitted records
 
     def close(self) -> None:
         self._client.close()
@@ -53,7 +53,7 @@ class LagReader:
         try:
             with self._client.use(timeout_s) as client:
                 self._find_places(client, timeout_s)
-                # In this order a task that moves to another topic meanwhile is counted twice, and never not at all.
+                # With commits read before ends, a task that moves between topics may count twice but is not missed.
                 parts = committed_of(client, [TopicPartition(*place) for place in self._places], timeout_s)
                 committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
                 ends = offsets_at(client, self._places, OFFSET_END, timeout_s)
@@ -84,7 +84,7 @@ class LagReader:
 
 
 class TopicEnds:
-    """Where the partitions of some topics end now: what was acknowledged before the question stands below. Thread-safe."""
+    """Reads the end offsets of some topics. Every record acknowledged before a call lies below them. Thread-safe."""
 
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
@@ -94,7 +94,7 @@ class TopicEnds:
         self._places_until = 0.0
 
     def read(self, timeout_s: float = 2.0) -> dict[Place, int]:
-        """Raises `Unavailable`."""
+        """Return the end offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_END, timeout_s)
 
     def begins(self, timeout_s: float = 2.0) -> dict[Place, int]:
@@ -123,8 +123,11 @@ def partitions_in(handle: Consumer, topics: Iterable[str], timeout_s: float) -> 
 
 
 def offsets_at(handle: Consumer, places: Sequence[Place], which: int, timeout_s: float) -> dict[Place, int]:
-    """`which`: OFFSET_END or OFFSET_BEGINNING, which the protocol takes as moments too. One question for all: each waits for the fetch of
-    `handle` that is under way. Raises `KafkaException` or `Unavailable`."""
+    """Return the `OFFSET_END` or `OFFSET_BEGINNING` offset of each partition.
+
+    The protocol accepts both constants as timestamps. All partitions share one request, because every request waits for
+    the consumer's current fetch. Raises `KafkaException` or `Unavailable`.
+    """
     if not places:
         return {}
 

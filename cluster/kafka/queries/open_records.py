@@ -96,7 +96,7 @@ class OpenRecords:
                 )
 
     def _finished(self, place: PartitionId) -> BitMap64:
-        """Return the uncommitted offsets that a new owner would skip. Like the owner, it ignores a damaged checkpoint."""
+        """Return the uncommitted offsets that a new owner would skip. Like the owner, ignore a damaged checkpoint."""
         pointer, span, finished = parse_pointer(self._metadata.get(place, "")), self.spans[place], BitMap64()
         if pointer is not None and span.first < pointer.position and pointer.stop <= span.stop:
             batches = read_spans(self._consumer, {place: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s)

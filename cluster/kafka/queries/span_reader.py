@@ -1,4 +1,4 @@
-"""Given spans of partitions, read once and in no group: by those who look for records, and by those who want them all (shell)."""
+"""Reads given offset ranges of partitions once, without joining a consumer group (shell)."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ POLL_S = 0.1
 
 
 def span_consumer(kafka: KafkaAccess | str, *, group: str = "unused") -> Consumer:
-    """`group`: to ask what it has completed; it is never joined."""
+    """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined."""
     own = {
         "group.id": group,
         "enable.auto.commit": False,
         "enable.partition.eof": True,
-        "auto.offset.reset": "earliest",  # where records were deleted meanwhile
-        "fetch.wait.max.ms": 10,  # the next partition is fetched only when the broker has answered for the one before
+        "auto.offset.reset": "earliest",  # if records were deleted in the meantime
+        "fetch.wait.max.ms": 10,  # the next partition is fetched only after the previous fetch has returned
         "fetch.queue.backoff.ms": 10,
         "queued.max.messages.kbytes": 4_096,
         "log_level": 0,
@@ -38,8 +38,10 @@ def span_consumer(kafka: KafkaAccess | str, *, group: str = "unused") -> Consume
 def read_spans(
     consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float
 ) -> Iterator[tuple[PartitionId, Sequence[Message], Span]]:
-    """Piece by piece, each of one partition and in order, with the span that it covers. Raises `Unavailable` when Kafka gives nothing for
-    `silence_s`."""
+    """Yield batches as (partition, messages, span covered), in offset order within each partition.
+
+    Raises `Unavailable` if Kafka returns nothing for `silence_s`.
+    """
     left = {place: span for place, span in spans.items() if span.first < span.stop}
     if not left:
         return
@@ -47,7 +49,7 @@ def read_spans(
     heard_at = time.monotonic()
     try:
         while left:
-            first = consumer.poll(POLL_S)  # `consume` would wait for as many as it may give
+            first = consumer.poll(POLL_S)  # `consume` would wait for a full batch
             messages = [] if first is None else [first, *consumer.consume(PIECE_RECORDS_MAX - 1, 0)]
             for place, piece in groupby(messages, _place):
                 if place not in left:
@@ -75,12 +77,12 @@ def holds_checkpoint(message: Message) -> bool:
 
 
 def read_record_keys(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> list[int]:
-    """The key of each record that stands in `topics` now, in no order; foreign keys are left out. Raises `Unavailable`."""
+    """Return the task key of every record in `topics`, unordered, skipping other keys. Raises `Unavailable`."""
     return list(_record_keys(kafka, topics, timeout_s))
 
 
 def newest_key(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> int:
-    """The highest of them, 0 if there is none. Raises `Unavailable`."""
+    """Return the highest task key in `topics`, or 0 if there is none. Raises `Unavailable`."""
     return max(_record_keys(kafka, topics, timeout_s), default=0)
 
 
@@ -114,14 +116,14 @@ def _whole_topics(
 
 
 def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int]:
-    """Those that stand in the span, and up to where it is read now."""
+    """Return the records inside the span, and the offset up to which the span has now been read."""
     inside: list[Message] = []
     stop = span.first
     for message in messages:
         if (error := message.error()) is not None:
             if error.code() == KafkaError._PARTITION_EOF:
                 return inside, span.stop
-            continue  # repaired by the library
+            continue  # the client library recovers by itself
         offset = message.offset() or 0
         if offset >= span.stop:
             return inside, span.stop

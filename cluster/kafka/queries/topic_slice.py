@@ -1,7 +1,7 @@
-"""A topic read in slices, for those who look for records in it: each call goes on where the one before stopped (shell).
+"""Reads a topic page by page, for searches (shell).
 
-A place is "PARTITION:OFFSET". Records come partition by partition, each up to the end that it had when the call began; so any node can go
-on with a slice that another one began, and nothing is kept between calls.
+A cursor has the form "PARTITION:OFFSET". Partitions are read one after another, each up to the end that it had when the
+call started. No state is kept between calls, so any node can continue from another node's cursor.
 """
 
 from __future__ import annotations
@@ -18,14 +18,17 @@ from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.records import Span, StoredRecord, parse_place
 
-FIRST_PIECE_RECORDS = 50  # of a partition that is read backwards,
-PIECE_BYTES_MAX = 4 * 1024 * 1024  # and later so much at a time
+FIRST_PIECE_RECORDS = 50  # the first chunk when a partition is read backward
+PIECE_BYTES_MAX = 4 * 1024 * 1024  # later chunks grow to about this size
 
 
 class TopicSlice:
-    """For one thread, within `with`. Raises `Unavailable` when Kafka does not answer within `timeout_s`.
+    """A view of one topic for one thread, to be used in a `with` block.
 
-    `ends`: of each partition, (first offset, the one after the last).
+    Raises `Unavailable` when Kafka does not answer within `timeout_s`.
+
+    Attributes:
+        ends: The low and high watermarks of each partition.
     """
 
     def __init__(self, kafka: KafkaAccess | str, topic: str, *, timeout_s: float) -> None:
@@ -54,7 +57,7 @@ class TopicSlice:
         return sum(end - low for low, end in self.ends.values())
 
     def looked(self, cursor: str) -> int:
-        """How many records stand before `cursor`; all before "", which is the end."""
+        """Return the number of records before `cursor`. An empty cursor means the end of the topic."""
         place = parse_place(cursor)
         if place is None:
             return self.total
@@ -63,7 +66,10 @@ class TopicSlice:
         return before + min(max(place[1] - low, 0), end - low)
 
     def records(self, cursor: str, starts: Mapping[int, int] | None = None) -> Iterator[StoredRecord]:
-        """From `cursor` on ("": the beginning). `starts`: only these partitions, each from this offset on."""
+        """Yield the records from `cursor` on, or from the beginning if it is empty.
+
+        If `starts` is given, only its partitions are read, each from its offset on.
+        """
         at_partition, at_offset = parse_place(cursor) or (0, 0)
         for partition, (low, end) in self.ends.items():
             if partition < at_partition or (starts is not None and partition not in starts):
@@ -74,7 +80,7 @@ class TopicSlice:
             yield from self._read(partition, Span(first, end))
 
     def newest_first(self, partition: int, below: int | None = None) -> Iterator[StoredRecord]:
-        """From the record before the offset `below` on (None: the last one), back to the first. Kafka reads forwards only, so in pieces."""
+        """Yield the records below offset `below`, or all, newest first. It reads forward in chunks, as Kafka must."""
         low, end = self.ends.get(partition, (0, 0))
         stop, count = end if below is None else min(below, end), FIRST_PIECE_RECORDS
         while stop > low:

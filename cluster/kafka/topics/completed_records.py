@@ -1,7 +1,7 @@
-"""Records that are done with leave Kafka, or its disks would fill (pure).
+"""Decides which committed records may be deleted, so that Kafka's disks do not fill up (pure).
 
-What a consumer group has committed, nobody needs any more: each of these tasks is marked as executed, or stands in another topic. It is
-kept for some minutes all the same, for those who look what went through.
+The task of a committed record has been marked as executed or written elsewhere. The record is still kept for some
+minutes, so that operators can inspect recent tasks.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Place = tuple[str, int]  # topic, partition
 
 
 class CompletedRecords:
-    """`kept_s`: so long a record stays after it was committed."""
+    """Remembers past commits. `kept_s` is how long a record is kept after its offset was committed."""
 
     def __init__(self, kept_s: float = KEPT_S) -> None:
         self._kept_s, self._every_s = kept_s, min(LOOK_EVERY_S, kept_s / 2)
@@ -24,14 +24,14 @@ class CompletedRecords:
         self._deleted: dict[Place, int] = {}
 
     def committed(self, offsets: Mapping[Place, int], now: float) -> dict[Place, int]:
-        """What was committed of some partitions -> below which offset their records may be deleted now."""
+        """Note the committed `offsets`, and return by partition the offset below which records may now be deleted."""
         if self._looks and now - self._looks[-1][0] < self._every_s:
             return {}
         self._looks.append((now, offsets))
         old: Mapping[Place, int] = {}
         while self._looks[0][0] <= now - self._kept_s:
             old = self._looks.popleft()[1]
-        # less is committed when a log became shorter: what follows are other records
+        # A committed offset goes back after a truncation, and the records above it are then new ones.
         sure = {place: min(offset, offsets.get(place, offset)) for place, offset in old.items()}
         fresh = {place: offset for place, offset in sure.items() if offset > self._deleted.get(place, 0)}
         self._deleted.update(fresh)

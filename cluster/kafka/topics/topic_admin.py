@@ -1,4 +1,4 @@
-"""The topics of a cluster, created on start when missing (shell around the admin client)."""
+"""Creates and configures a cluster's topics, and deletes records, with Kafka's admin client (shell)."""
 
 from __future__ import annotations
 
@@ -35,20 +35,22 @@ from quorate.cluster.values.topics import (
 COPIES_MAX = 3
 BROKERS_WITHIN_S = 15.0
 LEADERS_EVERY_S = 60.0
-LEADERS_S = 0.5  # to wait for Kafka's answer; what is not deleted now is deleted later
-LEADERS_MAX_S = 4.0  # where that was too short
+LEADERS_S = 0.5  # the metadata timeout; a skipped deletion is made up for later
+LEADERS_MAX_S = 4.0  # that timeout doubles up to this
 DELETED_S = 8.0
 DELETER_KEPT_S = DELETED_S + 2.0  # requests are asynchronous, so the client must outlive them
 AGAIN_S = 0.1
 SEGMENTS = 8
-SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka takes no less
+SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka's minimum
 
 _log = logging.getLogger(__name__)
 
 
 def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int = 1, timeout_s: float = 8.0) -> None:
-    """Creates what is missing, for a cluster of so many nodes; tasks never expire by time. Raises `Unavailable` when the broker does not
-    answer, and `SettingsError` when it refuses."""
+    """Create the missing topics for a cluster of `nodes` voters. Tasks never expire by age.
+
+    Raises `Unavailable` if the broker does not answer, and `SettingsError` if it refuses.
+    """
     admin, metadata = connect(kafka, timeout_s)
     missing = [topic for topic in topics if topic not in metadata.topics]
     if not missing:
@@ -80,7 +82,10 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
 
 
 def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> int:
-    """How many there are. Kafka says so only of those that are up, and a topic that is made beside one broker has one copy for ever."""
+    """Wait briefly for the configured brokers, and return how many are up.
+
+    Kafka lists only running brokers, and a topic that is created while only one is up keeps a single replica forever.
+    """
     named = len(KafkaAccess.of(kafka).addresses.split(","))
     deadline = time.monotonic() + BROKERS_WITHIN_S
     while count < min(named, COPIES_MAX):
@@ -98,7 +103,7 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
 
 
 def new_topic(topic: str, brokers: int, nodes: int) -> NewTopic:
-    """As a node makes it where there are so many brokers and nodes."""
+    """Return the definition of a topic for the given numbers of brokers and voters."""
     copies = min(COPIES_MAX, max(1, brokers))
     return NewTopic(
         topic,
@@ -109,15 +114,17 @@ def new_topic(topic: str, brokers: int, nodes: int) -> NewTopic:
 
 
 def wanted_settings(topic: str) -> Settings:
-    """Of tasks, what is done with is deleted by whole segments. Results and the history have settings that follow from those of nodes."""
+    """Return the fixed settings of a topic. Results and history have none, because node settings determine theirs."""
     if is_results_topic(topic) or is_history_topic(topic):
         return {}
     return KEPT_FOR_EVER if is_dead_topic(topic) or is_owner_topic(topic) else OF_TASKS
 
 
 def repair_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float = 8.0) -> int:
-    """Sets what topics need that somebody else made, or an older version; logs what is not allowed. -> how many copies each has at least.
-    Raises `Unavailable`."""
+    """Fix the settings of topics that an operator or an older version created, and log those that cannot be fixed.
+
+    Returns the lowest replication factor of the checked topics. Raises `Unavailable`.
+    """
     admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
     try:
         found = admin.list_topics(timeout=timeout_s).topics
@@ -133,15 +140,16 @@ def repair_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s:
 
 
 def copies_of(found: Any) -> int:
-    """`found`: a topic's metadata. Of the partition that has the fewest."""
+    """Return the lowest replica count among the partitions in a topic's metadata."""
     return min(len(part.replicas) for part in found.partitions.values())
 
 
 def keep_for(
     kafka: KafkaAccess | str, topic: str, kept_s: float, segment_s: float, *, timeout_s: float = 8.0
 ) -> str | None:
-    """Records of this topic are deleted when they are older than `kept_s`, however many they are; by segments, which are closed after
-    `segment_s`. None, or why the topic could not be set so.
+    """Set a topic's retention to `kept_s`, with no size limit. Return None, or the reason for a failure.
+
+    Kafka deletes whole segments, which are closed after `segment_s`.
     """
     wanted = {
         "retention.ms": str(int(kept_s * 1000)),
@@ -153,11 +161,13 @@ def keep_for(
 
 
 def keep_bytes(kafka: KafkaAccess | str, topic: str, size_bytes: int, kept_s: float, *, timeout_s: float = 8.0) -> None:
-    """Each broker keeps so much of this topic of one partition at most, and nothing older. Where that may not be set, the log has the
-    command."""
+    """Limit a single-partition topic to `size_bytes` per broker and to an age of `kept_s`.
+
+    If the settings cannot be changed, log the command that changes them.
+    """
     segment_bytes = max(
         SEGMENT_BYTES_MIN, size_bytes // SEGMENTS
-    )  # the oldest is deleted as a whole, and the newest comes on top
+    )  # Kafka deletes only whole segments, so one segment is subtracted from the limit
     wanted = {
         topic: {
             "retention.ms": str(int(kept_s * 1000)),
@@ -170,7 +180,7 @@ def keep_bytes(kafka: KafkaAccess | str, topic: str, size_bytes: int, kept_s: fl
 
 
 def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int], *, timeout_s: float = 8.0) -> None:
-    """Deletes the records of (topic, partition) below an offset. Raises `Unavailable`."""
+    """Delete the records of each (topic, partition) below its offset, and wait for the result. Raises `Unavailable`."""
     deleter = RecordDeleter(kafka)
     deadline = time.monotonic() + timeout_s
     while not deleter.knows_leaders(offsets, deadline - time.monotonic()):
@@ -187,10 +197,12 @@ def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int
 
 
 class RecordDeleter:
-    """Deletes records in the background, as a service to the disk: what fails is asked again with the next, higher offset.
+    """Deletes records in the background. A failed deletion is covered by the next one, which has a higher offset.
 
-    Only where the library knows the leader: else it asks for that first, and takes the process with it if it hears of another topic in that
-    moment (seen with librdkafka 2.16.0; see `lag.py`). It forgets leaders after 15 minutes."""
+    It deletes only if the client library knows the partition's leader. Otherwise the library looks the leader up, and
+    crashes the process if metadata of another topic arrives meanwhile (seen with librdkafka 2.16.0; see `lag.py`). The
+    library forgets leaders after 15 minutes.
+    """
 
     def __init__(self, kafka: KafkaAccess | str) -> None:
         self._kafka = KafkaAccess.of(kafka)
@@ -217,7 +229,7 @@ class RecordDeleter:
         return self._admin
 
     def knows_leaders(self, places: Collection[tuple[str, int]], timeout_s: float) -> bool:
-        """Of all these. Asks Kafka once a minute, and sooner when one is missing."""
+        """Return whether all these partitions have a known leader. Asks Kafka once a minute, or if one is missing."""
         now = time.monotonic()
         if now >= self._look_at or not self._led.issuperset(places):
             self._look_at = now + LEADERS_EVERY_S
@@ -235,13 +247,13 @@ class RecordDeleter:
         return self._led.issuperset(places)
 
     def start(self, offsets: Mapping[tuple[str, int], int], timeout_s: float) -> dict[TopicPartition, Future[Any]]:
-        """Only when the leaders are known. Raises `KafkaException`."""
+        """Start the deletions. Call this only after `knows_leaders` returned true. Raises `KafkaException`."""
         asked = [TopicPartition(topic, number, offset) for (topic, number), offset in offsets.items()]
         return self._client().delete_records(asked, request_timeout=timeout_s, operation_timeout=timeout_s)
 
 
 def _created_on_first_use(admin: AdminClient, topic: str, timeout_s: float) -> bool:
-    """librdkafka's in-process broker has no CreateTopics; it makes a topic when its metadata is asked for."""
+    """Try to create a topic by requesting its metadata, because librdkafka's mock broker lacks CreateTopics."""
     with contextlib.suppress(KafkaException):
         found = admin.list_topics(topic, timeout=timeout_s).topics.get(topic)
         return found is not None and found.error is None and len(found.partitions) > 0

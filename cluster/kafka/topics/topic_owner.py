@@ -22,7 +22,7 @@ EMPTY_EVERY_S = 0.5
 
 
 class TopicOwner:
-    """Each call raises `Unavailable` when Kafka does not answer, and `SettingsError` where it refuses."""
+    """Inspects a prefix. Methods raise `Unavailable` if Kafka does not answer, and `SettingsError` if it refuses."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
         self._kafka, self._prefix, self.topic = kafka, prefix, owner_topic(prefix)

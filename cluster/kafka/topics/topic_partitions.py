@@ -40,5 +40,5 @@ def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: in
 
 
 def how_to_add(kafka: KafkaAccess | str, topic: str, partitions: int) -> str:
-    """The command for whoever administers Kafka."""
+    """Return the command with which a Kafka administrator adds the partitions."""
     return f"{tool(kafka, 'kafka-topics.sh')} --alter --topic {shlex.quote(topic)} --partitions {partitions}"

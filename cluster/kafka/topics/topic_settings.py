@@ -1,6 +1,7 @@
-"""What the promise asks of each topic, whoever made it: a broker's defaults may delete tasks that wait, by age or by size (shell).
+"""Applies the topic settings that durability requires, even to topics that Quorate did not create (shell).
 
-A node sets this at its start where it may. What it may not change it names, with the command for whoever administers Kafka.
+A broker's defaults may delete queued tasks by age or size. A node applies these settings at startup. If it is not
+allowed to, it logs the command for the Kafka administrator.
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from quorate.cluster.kafka.access.kafka_retry import AGAIN_S, MOVES
 from quorate.cluster.values.kafka_access import KafkaAccess
 
-SEGMENT_BYTES = 32 * 1024 * 1024  # Kafka deletes whole files: so much of a partition stays after its tasks are done
+SEGMENT_BYTES = 32 * 1024 * 1024  # Kafka deletes whole segments, so this much of a finished partition remains
 KEPT_FOR_EVER = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 OF_TASKS = {**KEPT_FOR_EVER, "segment.bytes": str(SEGMENT_BYTES)}
-COPIES_FOR_QUORUM = 3  # then two of them must have what is acknowledged by all
+COPIES_FOR_QUORUM = 3  # with this many replicas, `acks=all` requires two of them
 NEVER_LOSES = {"unclean.leader.election.enable": "false"}
 NEVER_LOSES_OF_THREE = {**NEVER_LOSES, "min.insync.replicas": "2"}
 
@@ -28,15 +29,17 @@ _log = logging.getLogger(__name__)
 
 
 def with_copies(settings: Settings, copies: int) -> dict[str, str]:
-    """And what follows from the number of copies."""
+    """Return `settings` plus the durability settings for a replication factor of `copies`."""
     return {**settings, **(NEVER_LOSES_OF_THREE if copies >= COPIES_FOR_QUORUM else NEVER_LOSES if copies > 1 else {})}
 
 
 def lacking(
     admin: AdminClient, wanted: Mapping[str, Settings], timeout_s: float
 ) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
-    """`wanted`: by topic. -> what is not set so, and why some topics do not tell. A broker hears of a new topic some time after it was
-    made, so one that is unknown is asked for again."""
+    """Return, by topic, the `wanted` settings that differ, and the errors of topics that could not be described.
+
+    Brokers learn of a new topic with a delay, so the request for an unknown topic is retried.
+    """
     deadline = time.monotonic() + timeout_s
     missing: dict[str, dict[str, str]] = {}
     failed: dict[str, str] = {}
@@ -62,7 +65,7 @@ def lacking(
 def repair_settings(
     kafka: KafkaAccess | str, wanted: Mapping[str, Settings], *, timeout_s: float = 8.0
 ) -> dict[str, str]:
-    """`wanted`: by topic. -> why some of them could not be set so."""
+    """Apply the `wanted` settings of each topic. Return the errors by topic."""
     admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
     missing, failed = lacking(admin, wanted, timeout_s)
     changes = [
@@ -87,7 +90,7 @@ def repair_settings(
 
 
 def say_how_to_repair(kafka: KafkaAccess | str, failed: Mapping[str, str], wanted: Mapping[str, Settings]) -> None:
-    """One line for all topics that want the same, with the command."""
+    """Log the repair command for the failed topics, in one line for all topics that need the same settings."""
     by_settings: dict[str, list[str]] = {}
     for topic in failed:
         by_settings.setdefault(how_to_set(kafka, "TOPIC", wanted[topic]), []).append(topic)
@@ -97,12 +100,12 @@ def say_how_to_repair(kafka: KafkaAccess | str, failed: Mapping[str, str], wante
 
 
 def how_to_set(kafka: KafkaAccess | str, topic: str, settings: Settings) -> str:
-    """The command for whoever administers Kafka."""
+    """Return the command with which a Kafka administrator applies the settings."""
     added = ",".join(f"{name}={value}" for name, value in settings.items())
     return f"{tool(kafka, 'kafka-configs.sh')} --alter --topic {shlex.quote(topic)} --add-config {added}"
 
 
 def tool(kafka: KafkaAccess | str, name: str) -> str:
-    """The beginning of each command: where Kafka is, and a place for the administrator's own login."""
+    """Return the start of a Kafka tool's command line, with the brokers and, if secured, a credentials placeholder."""
     login = "" if KafkaAccess.of(kafka).protocol == "PLAINTEXT" else " --command-config ADMIN.properties"
     return f"{name} --bootstrap-server {shlex.quote(str(kafka))}{login}"

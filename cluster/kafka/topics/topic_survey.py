@@ -1,6 +1,6 @@
-"""The topics of a cluster beside what they should be, and the commands that make them so, for whoever administers Kafka (shell).
+"""Compares a cluster's topics with the required configuration, and lists the commands that fix them (shell).
 
-Nothing is changed here: nodes create and repair topics where they may (`topic_admin.py`), and this says what is left.
+Nothing is changed here. Nodes create and repair topics if they are allowed to (`topic_admin.py`).
 """
 
 from __future__ import annotations
@@ -20,8 +20,12 @@ from quorate.cluster.values.topics import all_topics, owner_topic, partitions_of
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicState:
-    """Of a missing topic, `partitions`, `copies` and `to_set` are those that it should get. `to_have`: so many partitions at least.
-    `unknown`: why its settings cannot be seen."""
+    """The state of one topic. For a missing topic, `partitions`, `copies` and `to_set` describe what to create.
+
+    Attributes:
+        to_have: The minimum number of partitions.
+        unknown: Why the topic's settings could not be read, or "".
+    """
 
     topic: str
     is_missing: bool
@@ -84,7 +88,7 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
 
 
 def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str]:
-    """Those that make all topics as needed."""
+    """Return the commands that create or fix the topics."""
     lines: list[str] = []
     for one in states:
         if one.is_missing:

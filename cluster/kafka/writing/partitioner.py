@@ -2,8 +2,8 @@
 
 The client library sends one request per partition, and a broker handles the requests of a connection in order. A small
 submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so
-consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner; idle
-nodes borrow from it. The other topics keep the groups that earlier versions expect.
+consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner;
+idle nodes borrow from it. The other topics keep the groups that earlier versions expect.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from quorate.cluster.values.topics import LANES
 TOGETHER = 4
 TASKS_TOGETHER = 256
 _LONG = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
-# Times this, neighbours are spread evenly, and no stride of keys meets one partition only
+# The multiplier for Fibonacci hashing: it spreads consecutive groups evenly, and no stride of keys hits one partition
+# only.
 _GOLDEN = 0x9E37_79B9_7F4A_7C15
 _BITS_64 = (1 << 64) - 1
 KEY_BYTES = 8

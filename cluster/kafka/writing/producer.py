@@ -21,10 +21,10 @@ from quorate.cluster.values.kafka_access import KafkaAccess
 
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
-LINGER_MS = 1.0  # the library waits so long for more records: thrice the rate when many are sent
-PROMPT_LINGER_MS = 0.0  # when a caller waits for one: a third of the time until it has started elsewhere
+LINGER_MS = 1.0  # batching triples the throughput under load
+PROMPT_LINGER_MS = 0.0  # when a caller waits for one task, this cuts the time until it starts to a third
 IDLE_S = 10.0  # after this, an on-demand producer closes its client
-TOPICS_EVERY_S = 60.0  # partitions may be added by hand
+TOPICS_EVERY_S = 60.0  # partitions may be added manually
 TOPICS_WITHIN_S = 1.0  # acknowledgments are delayed by this long when no broker answers
 TOPIC_WITHIN_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
 QUEUE_FULL = "the node's Kafka producer queue is full"
@@ -32,7 +32,7 @@ QUEUE_FULL = "the node's Kafka producer queue is full"
 _log = logging.getLogger(__name__)
 
 Record = tuple[bytes, bytes]  # key, value
-Answer = tuple[int, str | None]  # place of a record, None or the reason why it was not stored
+Answer = tuple[int, str | None]  # a record's index in the batch, and None or the reason why it was not stored
 
 
 class _Held(NamedTuple):
@@ -48,14 +48,15 @@ class _Held(NamedTuple):
 
 
 class TaskProducer:
-    """A producer with its own polling thread. `acks` "1" or "all"; the library retries within `timeout_s`.
+    """A producer with its own polling thread. `acks` is "1" or "all"; the client library retries within `timeout_s`.
 
-    Acknowledgements come on the polling thread, many at a time; callbacks must only queue. A full local queue or an impossible record is
-    answered like one that was never acknowledged: with a reason.
+    Acknowledgments arrive in batches on the polling thread, so callbacks must only enqueue. A full local queue or an
+    invalid record is reported like a failed delivery, with a reason.
 
-    A record may be stored twice after a lost answer: two records of one key are one task. The library's idempotent producer would avoid
-    that, and lose records: when a leader refuses one request and takes the next, it says that both are stored. It relies on the broker to
-    refuse the next as well, and a broker takes any first number of a producer that it does not know.
+    A record may be stored twice after a lost acknowledgment, but two records with one key are one task. The library's
+    idempotent producer would avoid duplicates but can lose records: if a leader rejects one request and accepts the
+    next, it reports both as stored. It relies on the broker to reject the second as well, but a broker accepts any
+    first sequence number from an unknown producer.
 
     With `counts_from`, the producer uses the partition counts of that producer, and has a client and a thread only
     while it is in use.
@@ -88,7 +89,7 @@ class TaskProducer:
         self._held: list[_Held] = []
         self._held_records, self._held_lock = 0, threading.Lock()
         self._timeout_s, self._patience_s = timeout_s, TOPICS_WITHIN_S
-        self._answered: set[_Sent] = set()  # of the poll that runs; only its thread touches it
+        self._answered: set[_Sent] = set()  # sends with reports from the current poll; polling thread only
         self._stopping = threading.Event()
         self._running: tuple[Producer, threading.Thread] | None = None
         self._senders, self._used_s, self._lock = 0, 0.0, threading.Lock()
@@ -158,7 +159,7 @@ class TaskProducer:
             on_answers(refused)
 
     def produce_many(self, records: Sequence[tuple[str, bytes, bytes]], *, timeout_s: float) -> list[str | None]:
-        """(topic, key, value) each. Returns after all acknowledgements or `timeout_s`: None or a reason per record."""
+        """Send (topic, key, value) records and wait up to `timeout_s`. Return None or an error for each record."""
         reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
         if not records:
             return reasons
@@ -229,7 +230,7 @@ class TaskProducer:
             self._seen |= seen
 
     def _hold(self, held: _Held) -> None:
-        """The library's partitioner differs from ours, so using it would put one key into two partitions."""
+        """Hold records until the partition count is known, because the library's partitioner differs from ours."""
         with self._held_lock:
             if has_room := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
                 self._held.append(held)
@@ -270,7 +271,7 @@ class TaskProducer:
 
 
 class _Sent:
-    """The records of one `send`. `report` runs within `poll`, once a record; what it gathers leaves after the poll, in one piece."""
+    """Collects the delivery reports of one `send` during a poll, and passes them on together after the poll."""
 
     __slots__ = ("_answers", "_on_answers", "_touched")
 
@@ -289,7 +290,7 @@ class _Sent:
 
 
 def _reason(error: object) -> str:
-    """What the library says of a record that it did not even queue."""
+    """Return the reason why the client library did not queue a record."""
     if isinstance(error, BufferError):
         return QUEUE_FULL
     if isinstance(error, KafkaException):
@@ -300,7 +301,7 @@ def _reason(error: object) -> str:
 
 
 def read_place(message: Message) -> tuple[str, int, int]:
-    """(topic, partition, offset) of a record that was read; the library's types allow None, which only errors have."""
+    """Return the topic, partition and offset of a record. The library's types allow None, which only errors have."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     if topic is None or partition is None or offset is None:
         raise ValueError("a message without a topic, partition or offset is an error event, not a record")
@@ -311,7 +312,7 @@ def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, ti
     """Return a consumer that is assigned all partitions of `topics`, from their start. Raises `Unavailable`."""
     own = QUIET | {
         "group.id": "unused",
-        "auto.offset.reset": "earliest",  # where records were deleted meanwhile
+        "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "enable.auto.commit": False,
         "reconnect.backoff.max.ms": 1_000,
     }
@@ -343,7 +344,7 @@ class MockBroker:
         self._owner: Producer | None = None
 
     def start(self) -> str:
-        """Returns the bootstrap address on loopback."""
+        """Start the broker, and return its bootstrap address on loopback."""
         self._owner = Producer({"test.mock.num.brokers": 1, "log_level": 2, "bootstrap.servers": "unused"})
         metadata = self._owner.list_topics(timeout=10)
         for topic in self._topics:

@@ -1,7 +1,7 @@
-"""What has to stand in Kafka before anything relies on it: sent, and sent again until it is acknowledged (shell).
+"""Writes records to Kafka, and retries forever until they are acknowledged (shell).
 
-What is not stored is tried again, for ever: the records that wait for it stay open until it is. Who gives something to store gets it
-back with the places of those of its records that Kafka has.
+The caller passes a value of its own with each batch, and gets it back with the indexes of the acknowledged records.
+Records that depend on a write stay uncompleted until then.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 
 from quorate.cluster.kafka.writing.producer import Answer, Record, TaskProducer
 
-AGAIN_S = 0.2  # between two tries of a produce that got no answer
+AGAIN_S = 0.2  # between two attempts of a failed write
 
 What = TypeVar("What")
 
@@ -24,18 +24,21 @@ class _Sent(Generic[What]):
     what: What
     topic: str
     records: Sequence[Record]
-    places: Sequence[int]  # of these records among those that were given
+    places: Sequence[int]  # the indexes of these records in the caller's batch
     partition: int | None
 
     def only(self, chosen: Sequence[int]) -> _Sent[What]:
-        """Of these of its records."""
+        """Return a copy with only the records at the `chosen` indexes."""
         records, places = [self.records[at] for at in chosen], [self.places[at] for at in chosen]
         return _Sent(self.what, self.topic, records, places, self.partition)
 
 
 class ReliableStore(Generic[What]):
-    """One thread's. `heard()` is called by any thread when answers have come. `is_wanted(what, place)`: asked before each try; what is not
-    wanted any more is dropped. `retries` counts records that were sent again."""
+    """The pending writes of one thread.
+
+    `heard()` is called, from any thread, when answers have arrived. `is_wanted(what, index)` is called before each
+    attempt, and the record is dropped if it returns false. `retries` counts the records that were sent again.
+    """
 
     def __init__(
         self, producer: TaskProducer, heard: Callable[[], None], is_wanted: Callable[[What, int], bool] | None = None
@@ -46,11 +49,11 @@ class ReliableStore(Generic[What]):
         self.retries = 0
 
     def store(self, what: What, topic: str, records: Sequence[Record], *, partition: int | None = None) -> None:
-        """`partition` None: those of their keys."""
+        """Start writing records to `partition`, or to the partitions of their keys if it is None."""
         self._send(_Sent(what, topic, records, range(len(records)), partition))
 
     def stored(self, now: float) -> list[tuple[What, list[int]]]:
-        """What was acknowledged since the last call."""
+        """Return the batches and record indexes acknowledged since the last call, and schedule retries for failures."""
         found: list[tuple[What, list[int]]] = []
         while self._answered:
             sent, answers = self._answered.popleft()
