@@ -1,4 +1,4 @@
-"""The thread of a part: named, stopped with a deadline, and never dead in silence (shell)."""
+"""Named threads that stop within a deadline and report the exception that kills them (shell)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ STOP_S = 10.0
 
 
 def hear_of_broken_threads(failed: Callable[[BaseException], None]) -> None:
-    """Of those that are not watched, and of libraries: without the one that serves calls a program seems to live, and answers nobody."""
+    """Call `failed` for an uncaught exception in any thread, including those of libraries.
+
+    Otherwise a process whose server thread has died would look alive but answer no requests.
+    """
 
     def hear(broken: threading.ExceptHookArgs) -> None:
         threading.__excepthook__(broken)
@@ -20,7 +23,7 @@ def hear_of_broken_threads(failed: Callable[[BaseException], None]) -> None:
 
 
 class WatchedThread:
-    """`run` ends when `stopping` is set. `failed(error)` hears what it raised: the node then ends aloud, and others take over."""
+    """A thread whose `run` returns when `stopping` is set. `failed` receives any exception that `run` raises."""
 
     def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
         self._run, self._failed = run, failed

@@ -1,1 +1,1 @@
-"""One node: threads that carry out what the engine decides."""
+"""A node: the threads that carry out the engine's decisions."""

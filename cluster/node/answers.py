@@ -1,5 +1,7 @@
-"""What a node answers to applications and operators, each by the part that knows (pure): it takes new tasks (`submits.py`), says where
-tasks are (`tasks.py`), shows the parts (`views.py`), and carries out what operators decide.
+"""The methods that a node offers to applications and operators (pure).
+
+Each method delegates to a component, such as `submits.py` for new tasks, `tasks.py` for task states, `views.py` for the
+node's status, and `changes.py` for operator actions.
 """
 
 from __future__ import annotations

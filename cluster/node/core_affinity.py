@@ -1,8 +1,8 @@
-"""The threads of a busy node keep to one processor core (shell around `choose_core`).
+"""Pins the busy threads of a busy node to one CPU core (shell around `choose_core`).
 
-Only one thread of an interpreter runs Python at a time, so that a second core gives a node little. It costs much: a record goes through
-five threads, and each that runs elsewhere than the one before fetches all of it out of another core's cache.
-docs/decisions/0024 has the figures. Workers are processes of their own and run everywhere.
+Only one thread runs Python at a time, so a second core gains little. It is also expensive: a record passes through five
+threads, and each change of core must fetch it from another core's cache. docs/decisions/0024 has the measurements.
+Workers are separate processes and are not pinned.
 """
 
 from __future__ import annotations
@@ -16,17 +16,18 @@ from operator import sub
 import psutil
 
 LOOK_EVERY_S = 0.5
-GATHER_ABOVE = 0.6  # of a core, used by the whole process
+GATHER_ABOVE = 0.6  # pin when the process uses more than this fraction of a core
 SPREAD_BELOW = 0.3
-MOVE_FOR = 0.3  # of a core: so much less do others use of the new one
-IS_BUSY = 0.01  # of a core: other threads stay free, and the programs that they start
+MOVE_FOR = 0.3  # move if other processes use this much less of another core
+IS_BUSY = 0.01  # threads below this fraction of a core stay unpinned, as do the programs that they start
 
 
 def choose_core(home: int | None, own: float, busy: Mapping[int, float]) -> int | None:
-    """Where the busy threads belong from now on; None: wherever the system puts them.
+    """Return the core for the busy threads, or None to leave them unpinned.
 
-    `home`: where they were kept lately. `own`: what this process used lately, in cores. `busy`: what all processes used of each core that
-    this one may have."""
+    `home` is the current core, and `own` is this process's recent CPU use in cores. `busy` is the use of each allowed
+    core by all processes.
+    """
     if len(busy) < 2 or own < (GATHER_ABOVE if home is None else SPREAD_BELOW):
         return None
     others = {core: share - own if core == home else share for core, share in busy.items()}
@@ -35,19 +36,19 @@ def choose_core(home: int | None, own: float, busy: Mapping[int, float]) -> int 
 
 
 class CoreAffinity:
-    """Of this process. Its main thread is left alone: it shows which cores the process may use. For one thread."""
+    """Pins this process's threads. The main thread stays unpinned, to show the allowed cores. Not thread-safe."""
 
     def __init__(self) -> None:
         self._home: int | None = None
-        self._kept: set[int] = set()  # threads
+        self._kept: set[int] = set()  # IDs of the pinned threads
         self._process = psutil.Process()
         self._looked_at = 0.0
-        self._own_s = 0.0  # processor time, as the two below
+        self._own_s = 0.0  # CPU time, like the next two
         self._cores_s: list[float] = []
         self._threads_s: dict[int, float] = {}
 
     def turn(self) -> None:
-        """Call it often. What the system does not allow is left undone: this only makes a node faster."""
+        """Update the pinning; call this often. Errors are ignored, because pinning is only an optimization."""
         now = time.monotonic()
         passed_s = now - self._looked_at
         if passed_s >= LOOK_EVERY_S:
@@ -86,5 +87,5 @@ class CoreAffinity:
 
 def _keep(threads: Set[int], cores: Set[int]) -> None:
     for thread in threads:
-        with contextlib.suppress(OSError):  # it has ended, or the core was taken from us
+        with contextlib.suppress(OSError):  # the thread has ended, or the core is no longer allowed
             os.sched_setaffinity(thread, cores)

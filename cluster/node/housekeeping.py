@@ -1,4 +1,4 @@
-"""What a node does about once a second: apply changed limits, send its news and count the backlog (shell)."""
+"""The thread that applies changed limits, broadcasts this node's status and counts the backlog (shell)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor
 
-NEWS_EVERY_S = 1.0  # as often as statuses travel
+NEWS_EVERY_S = 1.0  # the interval at which statuses are sent
 
 
 class Housekeeping:

@@ -1,4 +1,4 @@
-"""What a node finds around itself: disk, limits, clock, brokers. For operators who look, also before it is started (shell)."""
+"""Inspects a node's disk, resource limits, clock and brokers, whether or not the node is running (shell)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
 from quorate.executor.control_groups import ControlGroups
 
-SHARED = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # settings that all nodes must have alike
+SHARED = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
 ASK_S = 8.0
 
 
@@ -36,8 +36,8 @@ def look_around(
 ) -> MachineView:
     """Describe this node's machine and its access to Kafka, for `quorate doctor` and `quorate node --check`.
 
-    `nodes` is the number of voters in the cluster, and `sources` describes the handler sources that cannot be used. Unless the node
-    `is_running`, this also checks whether the topics belong to another cluster.
+    `nodes` is the number of voters in the cluster, and `sources` describes the handler sources that cannot be used.
+    Unless the node `is_running`, this also checks whether the topics belong to another cluster.
     """
     disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
     machine, process = psutil.virtual_memory(), psutil.Process()
@@ -62,17 +62,17 @@ def look_around(
         kafka_trouble=trouble,
         topics=topics,
         sources=tuple(sources),
-        now_ms=time.time_ns() // 1_000_000,  # last of all: whoever asked compares it with the moment of the answer
+        now_ms=time.time_ns() // 1_000_000,  # last, as the caller compares it with the time of the response
     )
 
 
 def _existing(directory: Path) -> Path:
-    """Itself, or the parent in which it will be made."""
+    """Return the directory, or its nearest existing ancestor."""
     return next(one for one in (directory.resolve(), *directory.resolve().parents) if one.exists())
 
 
 def _kafka(settings: NodeSettings, nodes: int, timeout_s: float, *, is_running: bool) -> tuple[str, tuple[str, ...]]:
-    """Why the brokers cannot be used, "" if they can; and the topics that lack something. Those that are missing are made by a node."""
+    """Return why Kafka cannot be used, or "", and the misconfigured topics. A node creates missing ones itself."""
     try:
         found = survey(settings.kafka_access, settings.prefix, nodes=nodes, timeout_s=timeout_s)
         refusal = "" if is_running else why_refused(settings)

@@ -1,7 +1,7 @@
-"""One node: the parts that it has before Kafka is reached, and the order of start and stop (shell).
+"""The `Node` class, which constructs the parts that need no Kafka, and starts and stops all parts in order (shell).
 
-It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. `answers.py` serves applications and
-operators. If a part's thread dies, `failed` is set and `failure` has the reason.
+It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. `answers.py` serves applications
+and operators. If a part's thread dies, `failed` is set and `failure` has the reason.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.executor.errors import needs_linux
 from quorate.executor.task import LogForm
 
 LEAVE_AFTER_S = 0.05  # for the executor to return its queued tasks, which then need no claim for the handover
-MARKS_WITHIN_S = 3.0  # at the end of a node: for the marks of what has run; unmarked, it would run again
+MARKS_WITHIN_S = 3.0  # at shutdown, for the marks of finished tasks, which would otherwise run again
 KAFKA_TRIES = 3  # each waits for a broker first
 HANDLERS_S = 300.0  # for imports and start hooks of handlers, which may load a large model
 OUR_FAULTS = (
@@ -171,7 +171,7 @@ class Node(NodeAnswers):
             raise
 
     def _reach_kafka(self) -> None:
-        """Until the topics are there, and this node may use them. Brokers that have answered may go away again before that."""
+        """Create the topics and check the ACLs, with retries in case a broker goes down again in between."""
         access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
         for tries_left in reversed(range(KAFKA_TRIES)):
             await_kafka(access)
@@ -185,7 +185,7 @@ class Node(NodeAnswers):
                 _log.warning("kafka_went_away_again tries_left=%d why=%s", tries_left, error)
 
     def _ensure_history(self) -> None:
-        """Tasks run without it."""
+        """Create the history topic. A failure is only logged, because tasks can run without it."""
         topic = history_topic(self._settings.prefix)
         try:
             ensure_topics(self._settings.kafka_access, [topic])

@@ -304,7 +304,7 @@ class Parts:
             part.start()
 
     def trouble(self) -> str:
-        """Return why this node is not ready, or "". A Kafka outage is no reason: it would take every node out of service."""
+        """Return why this node is not ready, or "". A Kafka outage is ignored, or no node would be ready."""
         if self._owner.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
         if not self._owner.is_ours.is_set():

@@ -1,4 +1,4 @@
-"""What a node shows of itself and of the cluster: reads of its parts, put into the values of `views.py` (shell: it reads clocks)."""
+"""Builds the views of this node and of the cluster from the node's parts (shell, because it reads clocks)."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ from quorate.cluster.values.views import (
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorStatistics
 
-RUNNING_MAX = 20  # tasks of a node that are told one by one
+RUNNING_MAX = 20  # running tasks that are listed individually
 REASONS_MAX = 500
-UNKNOWN_S = 1.0  # taken for a task of a lane where nothing was measured
-IDLE_S = 0.001  # of what is delayed, paused or in doubt: no work for now, and more than none
+UNKNOWN_S = 1.0  # the assumed run time in a lane without measurements
+IDLE_S = 0.001  # per delayed or parked task: negligible work, but not zero
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
 BROKEN = ("failed", "refused")  # states of sources
 View = TypeVar("View")
@@ -56,7 +56,7 @@ class Counted(Protocol):
 
 
 class NodeViews:
-    """`why_not_ready` returns "" if the node takes tasks. `summary` describes its index, and `lane_for` a handler's lane."""
+    """Builds the views. `why_not_ready` returns "" if the node is ready, and `summary` describes its index."""
 
     def __init__(
         self,
@@ -131,7 +131,7 @@ class NodeViews:
         return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
-        """`sources`: of the handlers of this node."""
+        """Inspect this node's machine. `sources` are its handler sources."""
         return look_around(
             self._settings,
             nodes=len(self._keys.members()),
@@ -145,7 +145,7 @@ class NodeViews:
         ledger, drained = self._keys.statistics(), drained_nodes(self._limits())
         connected = self._keys.linked() | {
             ledger.node
-        }  # who was removed and has gone has a session for some seconds more
+        }  # a removed node's session stays open for a few seconds after it has gone
         return [
             MemberView(
                 node=node,
@@ -211,7 +211,7 @@ class NodeViews:
         return tuple(views)
 
     def _reasons(self) -> tuple[ReasonView, ...]:
-        """Their times are of this process's monotonic clock; people read wall clocks."""
+        """Return the executor's recent reasons, with their monotonic times converted to wall-clock time."""
         offset_s = time.time() - time.monotonic()
         return tuple(
             _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
@@ -220,7 +220,7 @@ class NodeViews:
 
 
 def _view(kind: type[View], source: Any, **more: Any) -> View:
-    """Of `source` the fields that the view has too, but for those that are given."""
+    """Build a `kind` from the attributes of `source` with the same names, overridden by `more`."""
     taken = {
         one.name: getattr(source, one.name)
         for one in fields(kind)  # type: ignore[arg-type]

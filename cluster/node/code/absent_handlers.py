@@ -24,8 +24,8 @@ class AbsentHandlers:
     """One thread calls `look`. `loaded` is the executor's current mapping of handlers.
 
     Attributes:
-        days: The handlers that were stored before the restart and have not been loaded since, each with the day on which
-            it was last loaded, counted from the Unix epoch. Any thread may read this.
+        days: The handlers that were stored before the restart and have not been loaded since, each with the day on
+            which it was last loaded, counted from the Unix epoch. Any thread may read this.
     """
 
     def __init__(self, data_dir: Path, loaded: Mapping[str, Handler]) -> None:

@@ -1,7 +1,7 @@
-"""A node's sources of handlers: which there are, their reload, and that operators can disable them (shell).
+"""Loads, reloads and disables a node's handler sources (shell).
 
-What is disabled stands in the replicated limits, so it holds on every node and after a restart. A plugin that changes while it is disabled
-is remembered, and loaded when it is enabled again.
+Disabled sources are recorded in the replicated limits, so they stay disabled on every node and across restarts. If a
+plugin changes while it is disabled, the new version is loaded when it is enabled again.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.executor.plugins.plugin_directory import PluginDirectory
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:
-    """All but the modules and the plugins. Raises HandlerLoadError."""
+    """Return the configured sources other than modules and plugins. Raises `HandlerLoadError`."""
     return [
         *entry_points(settings.entry_points),
         *([of_jars(settings.java, settings.java_options)] if settings.java else []),
@@ -40,13 +40,13 @@ def sources_of(settings: NodeSettings) -> list[Source]:
 
 
 class NodeHandlers:
-    """`follow` is the tuning thread's; the others may be called by any."""
+    """The node's handler sources. The housekeeping thread calls `follow`; any thread may call the other methods."""
 
     def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Callable[[BaseException], None]) -> None:
         self._name, self._settings, self._executor = settings.name, settings, executor
         self._guarantee = Guarantee(settings.guarantee)
         self._lock = threading.Lock()
-        self._disabled: dict[str, Source] = {}  # with the version that comes when it is enabled
+        self._disabled: dict[str, Source] = {}  # the version to load when each is enabled again
         self._forbidden: frozenset[str] = frozenset()
         self._plugins: PluginDirectory | None = None
         if settings.plugins is not None:
@@ -60,12 +60,12 @@ class NodeHandlers:
             )
 
     def load_plugins(self) -> None:
-        """Before the executor starts. Raises PluginRefused if there is no such directory."""
+        """Load the plugins before the executor starts. Raises `PluginRefused` if their directory does not exist."""
         if self._plugins is not None:
             self._plugins.load_all()
 
     def require_promises(self) -> None:
-        """Each handler can keep the cluster's guarantee, if it declares none. Raises `SettingsError`."""
+        """Raise `SettingsError` if a handler that declares no guarantee cannot provide the cluster's default."""
         for each in self._executor.handlers.values():
             try:
                 each.promises(default=self._guarantee)
@@ -73,11 +73,11 @@ class NodeHandlers:
                 raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', but {error}") from error
 
     def let_workers_in(self) -> None:
-        """Remote ones, if the settings say where."""
+        """Listen for remote workers, if `workers_listen` is set."""
         settings = self._settings
         if settings.workers_listen is None:
             return
-        from quorate.executor.rpc import Access, read_token  # only who has remote workers pays for it
+        from quorate.executor.rpc import Access, read_token  # imported only if remote workers are used
 
         tls = None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen)
         access = Access(
@@ -114,7 +114,7 @@ class NodeHandlers:
             self._executor.unload(name)
 
     def follow(self, forbidden: frozenset[str]) -> None:
-        """These names are disabled now, and no others."""
+        """Disable exactly the sources in `forbidden`, and enable all others."""
         with self._lock:
             if forbidden == self._forbidden:
                 return
@@ -130,8 +130,10 @@ class NodeHandlers:
             self._forbidden = forbidden
 
     def reload(self, name: str) -> HandlersView:
-        """This source, or all of them ("") in new processes, but for remote workers, which others start. Raises
-        `Refused` if there is none of this name."""
+        """Reload the named source, or all if `name` is empty, in new processes. Raises `Refused` if none matches.
+
+        Remote workers are skipped, because the node does not start them.
+        """
         known = [
             each.source
             for each in self._executor.sources()

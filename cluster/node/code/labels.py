@@ -1,7 +1,7 @@
-"""Labels between this node and the others: what its executor learns goes into the ledger, what the ledger says routes (shell).
+"""Exchanges lane labels between this node's executor and the ledger (shell).
 
-One thread, `labels`. It wakes when the table has changed, tells the executor what the cluster knows, and asks it each second for news.
-Without a majority nothing is told; tasks are routed by what was known before.
+The `labels` thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new
+labels once a second. Without a quorum nothing is proposed, and tasks are routed by the labels already known.
 """
 
 from __future__ import annotations
@@ -18,17 +18,19 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane
 
-NEWS_EVERY_S = 1.0  # one command at most, of 32 labels
-TURN_S = 0.1  # changes of the table are looked at together
+NEWS_EVERY_S = 1.0  # at most one command of up to 32 labels
+TURN_S = 0.1  # table changes within this time are handled together
 TELL_S = 2.0
-AGAIN_S = 5.0  # after the ledger did not take it
+AGAIN_S = 5.0  # after a failed proposal
 
 _log = logging.getLogger(__name__)
 
 
 class ClusterLabels:
-    """`lane_for` may be called by any thread at any time; before the first label everything is routed as declared. `node`: its address in
-    the group. `failed(error)` hears of the thread's death."""
+    """The cluster's labels on this node. Any thread may call `lane_for`, even before `start`.
+
+    `node` is this node's peer address. `failed` is called with the exception if the thread dies.
+    """
 
     def __init__(self, node: str, *, failed: Callable[[BaseException], None]) -> None:
         self._has_changed = threading.Event()
@@ -50,7 +52,7 @@ class ClusterLabels:
         self._thread.stop(TELL_S + NEWS_EVERY_S)
 
     def lane_for(self, handler: str, kind: str) -> Lane:
-        """Where a task is stored: the declared lane, else the one learnt by the cluster, else where handlers of its form begin."""
+        """Return a task's lane: the declared one, else the learned one, else the default for the handler's type."""
         declared = self._handlers.get(handler)
         if declared is not None and declared.lane is not None:
             return declared.lane
@@ -92,7 +94,7 @@ class ClusterLabels:
         self._executor.tell(routing)
 
     def _tell(self) -> bool:
-        """False: the ledger did not take it."""
+        """Propose new labels and, on the leader, remove those of former members. Return False if that failed."""
         news = worth_telling(self._executor.labels(), learnt_by(self.table.rows, self._node))
         commands = [learn(self._node, news)] if news else []
         gone = {key.node for key in self.table.rows} - set(self._keys.nodes()) - {self._node}
@@ -102,7 +104,7 @@ class ClusterLabels:
             for command in commands:
                 self._keys.command(command, timeout_s=TELL_S)
         except (NoQuorum, OutcomeUnknown) as error:
-            _log.debug("labels_not_told why=%s", error)  # no majority: the node says so elsewhere
+            _log.debug("labels_not_told why=%s", error)  # a missing quorum is reported elsewhere
             return False
         except ConsensusError as error:
             _log.warning("labels_not_told why=%s", error)  # a member of an older version does not know the table

@@ -1,6 +1,6 @@
-"""Handlers that no node has: the tasks that wait for them, and their renames (shell).
+"""Reports the tasks that wait for a handler that no node has, and renames such handlers (shell).
 
-A rename holds on every node at once, as it stands in the replicated limits, and for what still comes under the old name.
+A rename is stored in the replicated limits, so it applies on every node, and also to later submits with the old name.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ class MissingHandlers:
 
     @property
     def counters(self) -> dict[str, int]:
-        """`missing_handler`: tasks of the whole cluster that wait for a handler that no node has."""
+        """`missing_handler` is the cluster-wide number of tasks that wait for a handler that no node has."""
         return {"missing_handler": sum(self._waiting()[0].values())}
 
     def shown(self, view: HandlersView) -> HandlersView:
-        """With what is known here."""
+        """Return `view` with the waiting tasks and the renames added."""
         waiting, is_all = self._waiting()
         return replace(
             view,
@@ -55,9 +55,9 @@ class MissingHandlers:
         )
 
     def rename(self, old: str, new: str, *, who: str, timeout_s: float) -> None:
-        """`new` "": not any more. Raises `Refused`, `Unavailable`. Safe to repeat."""
+        """Rename a handler, or undo the rename if `new` is empty. Safe to repeat. Raises `Refused`, `Unavailable`."""
         if not new:
-            while (found := self._rules().renames.get(old)) is not None:  # two, if they were made at the same moment
+            while (found := self._rules().renames.get(old)) is not None:  # concurrent renames can leave two
                 self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
         known = {*self._others.directory().handlers, *self._own}

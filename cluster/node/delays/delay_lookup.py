@@ -1,8 +1,8 @@
-"""When is this task due? Any node can say, as the delay tiers stand in Kafka and nothing is kept beside it (shell).
+"""Finds the due time of a delayed task by scanning the delay tiers in Kafka, which any node can do (shell).
 
-A question reads what stands on a delay tier and was not read before; the index of it is forgotten a minute after the last question. So it
-costs nothing between questions, and survives what Kafka survives. Many millions take longer than a question may: then the answer says so,
-and the next one goes on where this one stopped.
+A lookup indexes the records that were not read before. The index is dropped a minute after the last lookup, so it costs
+nothing while idle. If there are too many records to read in time, the answer is marked as incomplete and the next
+lookup continues the scan.
 """
 
 from __future__ import annotations
@@ -31,15 +31,18 @@ from quorate.cluster.values.records import PartitionId, Span
 from quorate.cluster.values.timing import WhenDue
 from quorate.cluster.values.topics import DUE, delay_group, delay_topics
 
-FIND_S = 3.0  # below the time that a client gives one node
+FIND_S = 3.0  # less than a client's timeout for one node
 FORGOTTEN_AFTER_S = 60.0
-KNOWN_MAX = 50_000  # hours that were found lately: more than all who ask at once may want
+KNOWN_MAX = 50_000  # cached due times; more than concurrent lookups can ask for
 
 _log = logging.getLogger(__name__)
 
 
 class Due(NamedTuple):
-    """By the wall clock, and what happens then. `error`: of the attempt before, "" if there was none. `handler` "": it is no task."""
+    """When a delayed record is due, in Unix milliseconds, and what happens then.
+
+    `error` is that of the previous attempt, if any. `handler` is empty if the record is not a valid task.
+    """
 
     at_ms: int
     when_due: WhenDue
@@ -49,24 +52,24 @@ class Due(NamedTuple):
 
 
 class DelayLookup:
-    """Thread-safe; one question reads at a time, which bounds what they cost."""
+    """Thread-safe. Only one lookup reads at a time, which bounds the cost."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
         self._reading = threading.Lock()
         self._ends: TopicEnds | None = None
-        self._reader: Consumer | None = None  # while there are questions
+        self._reader: Consumer | None = None  # open only while lookups arrive
         self._index = KeyIndex()
         self._known: OrderedDict[int, Due] = OrderedDict()  # the newest last
-        self._absent: dict[int, float] = {}  # for those who asked meanwhile: when a look began that did not find it
+        self._absent: dict[int, float] = {}  # key -> start of a scan that missed it, for callers that were waiting
         self._pending: set[int] = set()
         self._asked_at = math.inf
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
-        """Those of `keys` that are delayed; and whether all was looked through."""
+        """Return the due times of those `keys` that are delayed, and whether the search was complete."""
         now = time.monotonic()
         deadline = now + min(timeout_s, FIND_S)
-        self._pending.update(keys)  # the next look is for these too
+        self._pending.update(keys)  # the next scan also looks for these
         if not self._reading.acquire(timeout=max(0.0, deadline - now)):
             return {}, False
         try:
@@ -80,7 +83,7 @@ class DelayLookup:
             self._reading.release()
 
     def forget(self) -> None:
-        """Drop the cache and close the Kafka clients if there has been no lookup for a while. Call this periodically."""
+        """Drop the cache and close the Kafka clients if there was no recent lookup. Call this periodically."""
         if time.monotonic() - self._asked_at > FORGOTTEN_AFTER_S and self._reading.acquire(blocking=False):
             self._index, self._known, self._asked_at = KeyIndex(), OrderedDict(), math.inf
             for client in (self._reader, self._ends):
@@ -103,7 +106,7 @@ class DelayLookup:
         return is_whole
 
     def _is_known(self, key: int) -> bool:
-        """Once it was due it may wait again, for its next attempt."""
+        """Return whether a future due time is cached. A past one is stale, as the task may be waiting for a retry."""
         return key in self._known and self._known[key].at_ms > time.time() * 1000
 
     def _look(self, wanted: set[int], deadline: float) -> bool:
@@ -122,12 +125,12 @@ class DelayLookup:
 
     def _made_reader(self, deadline: float) -> Consumer:
         reader = span_consumer(self._kafka, group=self._group)
-        # else it looks for the leaders a second after it was asked to read
+        # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
         reader.list_topics(timeout=_left_s(deadline))
         return reader
 
     def _unread(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
-        """Completed first, ends second: what moves on meanwhile stands below the end of its next place."""
+        """Return the unindexed spans. Commits are read before ends, so that a task that changes tiers is found."""
         if self._ends is None:
             self._ends = TopicEnds(self._kafka, self._topics)
         places = self._ends.read(_left_s(deadline))
@@ -150,7 +153,7 @@ class DelayLookup:
         deadline: float,
         remember: Callable[[PartitionId, Sequence[int], Span], None] = lambda place, keys, span: None,
     ) -> bool:
-        """Notes the hours of those that are wanted. False: not all was read in time, and some were not found. Raises `Unavailable`."""
+        """Cache the due times of `wanted` keys. Return False on a timeout with keys missing. Raises `Unavailable`."""
         for place, messages, span in read_spans(reader, spans, silence_s=_left_s(deadline)):
             keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
             if keys:
@@ -165,12 +168,12 @@ class DelayLookup:
         return True
 
     def _hear(self, key: int, value: bytes | None) -> None:
-        """One that was due is on its way, or waits again, for its next attempt."""
+        """Cache a record's due time. Past ones are ignored, because the task has moved on or has a later record."""
         with contextlib.suppress(RecordError):
             delayed = decode_delayed(value)
             if delayed.due_ms > time.time() * 1000:
                 when_due = WhenDue.RUN if delayed.queue == DUE else WhenDue.REQUEUE
-                self._known[key] = Due(delayed.due_ms, when_due)  # also of what is no task
+                self._known[key] = Due(delayed.due_ms, when_due)  # kept if the record is not a valid task
                 one = decode_envelope(delayed.value)
                 self._known[key] = Due(delayed.due_ms, when_due, last_error(one), one.handler, one.submitted_ms)
 

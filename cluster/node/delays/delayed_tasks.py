@@ -1,6 +1,6 @@
-"""What is delayed, the soonest first, with when and why: read from the delay tiers when somebody asks (shell).
+"""Lists delayed tasks by due time, reading the delay tiers on request (shell).
 
-The tiers are read from the shortest wait on, so what comes soonest is found also where there is more than a question may take.
+The shortest tiers are read first, so the earliest tasks are found even if there are too many records to read them all.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from quorate.cluster.values.views import DelayedPage, DelayedView
 from quorate.consensus import KeyService
 
 LOOK_S = 3.0
-TASKS_MAX = 1000  # an answer
-RECORDS_MAX = 100_000  # a question must not hold up the node's own work for long
+TASKS_MAX = 1000  # per response
+RECORDS_MAX = 100_000  # a request must not delay the node's own work for long
 
 
 class DelayedTasks:
-    """Thread-safe: nothing is kept between questions."""
+    """Thread-safe, because no state is kept between requests."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
         self._kafka, self._keys = kafka, keys
         self._topics, self._group = list(delay_topics(prefix)), delay_group(prefix)
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:
-        """`handler` "": of all. Raises `Unavailable`."""
+        """List the delayed tasks of `handler`, or of all handlers if it is empty. Raises `Unavailable`."""
         deadline = time.monotonic() + min(timeout_s, LOOK_S)
         found: dict[int, DelayedView] = {}
         looked = 0
@@ -52,7 +52,7 @@ class DelayedTasks:
         for key, value in records:
             try:
                 delayed = decode_delayed(value)
-                if delayed.due_ms <= now_ms:  # it is on its way
+                if delayed.due_ms <= now_ms:  # already due
                     continue
                 envelope = decode_envelope(delayed.value)
                 if handler in ("", envelope.handler):
@@ -68,6 +68,6 @@ class DelayedTasks:
                         )
                     )
             except RecordError:
-                continue  # buried when it is due
+                continue  # it goes to the dead-letter queue when it is due
         executed = self._keys.executed([one.key for one in views])
         return [one for one, is_executed in zip(views, executed, strict=True) if not is_executed]

@@ -1,7 +1,7 @@
 """The thread that reads this node's partitions of the delay tiers (shell around `delay_flow.py`).
 
-It sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock. The clock is
-read on every turn, so a step of it is noticed and logged.
+It sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock. The clock
+is read on every turn, so a clock step is noticed and logged.
 
 In a handover nothing more fires. Running tasks are claimed and their records move to the task topic, the offsets are
 committed, and the next owner reads the rest again.

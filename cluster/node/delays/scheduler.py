@@ -1,8 +1,9 @@
-"""Fires schedules while this node leads (shell).
+"""Fires schedules while this node is the leader (shell).
 
-One thread, `schedules`. It follows the table; when something is due, it draws keys and proposes the decision; what the table then shows as
-open it stores in Kafka and confirms. Each step may be cut off and is begun again from the table, by this node or the next leader. A node
-that leads no more, and does not know it yet, proposes decisions that the ledger refuses, or stores again what is one task by its key.
+The `schedules` thread follows the schedules table. When a schedule is due, it draws keys and proposes the firings. It
+then stores the table's open firings in Kafka and confirms them. Any step may be interrupted, and this node or the next
+leader resumes it from the table. A deposed leader is harmless: the ledger refuses its decisions, and a firing that it
+stores again has the same key and is therefore the same task.
 """
 
 from __future__ import annotations
@@ -30,18 +31,21 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import PayloadError
 
-LOOK_S = 0.25  # for a change of leader, a step of the clock, the end of a run that others wait for
+LOOK_S = 0.25  # polls for a leader change, a clock step, or the end of a run that blocks a firing
 AGAIN_S = 1.0  # after a refusal by Kafka, the ledger or admission control
 ANSWER_S = 5.0
 HELD_MAX_S = 30.0
-AT_ONCE = 500  # schedules decided on, and firings stored, in one turn
+AT_ONCE = 500  # the maximum number of schedules decided, and of firings stored, in one turn
 
 log = logging.getLogger(__name__)
 
 
 class Scheduler:
-    """`node`: its address in the group. `has_changed` is set by the table. `producer`: one whose records all replicas acknowledge.
-    `failed(error)` hears of the thread's death."""
+    """The `schedules` thread.
+
+    `node` is this node's peer address. The table sets `has_changed`. `producer` must use `acks=all`. `failed` is called
+    with the exception if the thread dies.
+    """
 
     def __init__(
         self,
@@ -93,7 +97,7 @@ class Scheduler:
             self._has_changed.clear()
             return
         if self._agenda is None:
-            self._keys.barrier(timeout_s=ANSWER_S)  # so that all that was decided before is known here
+            self._keys.barrier(timeout_s=ANSWER_S)  # so that the local replica has all earlier decisions
             self._agenda = Agenda()
             self._has_changed.set()
         self._follow(self._agenda)
@@ -132,7 +136,7 @@ class Scheduler:
             answers.append((state.schedule.name, one, future))
         are_taken = [self._is_taken(*answer) for answer in answers]
         if not all(are_taken):
-            self._thread.stopping.wait(LOOK_S)  # the table shows what holds
+            self._thread.stopping.wait(LOOK_S)  # let the local table catch up
 
     def _is_taken(self, name: str, decision: Decision, future: Future[Any]) -> bool:
         try:
@@ -155,7 +159,7 @@ class Scheduler:
         return True
 
     def _store(self, agenda: Agenda) -> None:
-        """What is open and whose turn it is."""
+        """Store and confirm the open firings that may run now."""
         now = time.monotonic()
         self._held = {name: held for name, held in self._held.items() if name in agenda.open}
         records: dict[int, tuple[str, bytes]] = {}
@@ -181,7 +185,7 @@ class Scheduler:
             self._hold(name, f"Kafka did not acknowledge its tasks ({why})", AGAIN_S)
 
     def _prepare(self, state: ScheduleState, firing: Firing) -> tuple[str, bytes] | None:
-        """Topic and record, or None: later."""
+        """Return a firing's topic and record. On an error, hold the schedule and return None."""
         name = state.schedule.name
         try:
             prepared = self._submits.prepare(task_of(state, firing, time.time_ns() // 1_000_000))
@@ -194,7 +198,7 @@ class Scheduler:
         return prepared
 
     def _hold(self, name: str, why: str, for_s: float) -> None:
-        """Its firings stay open, and are tried again after `for_s`."""
+        """Keep a schedule's firings open, and try them again after `for_s`."""
         if self._held.get(name, (0.0, ""))[1] != why:
             log.warning("schedule_held name=%s why=%s", name, why)
         until = time.monotonic() + min(max(for_s, AGAIN_S), HELD_MAX_S)

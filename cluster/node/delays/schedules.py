@@ -1,6 +1,6 @@
-"""What applications and operators do to schedules through a node, and what they see of them.
+"""Adds, changes and lists schedules for applications and operators.
 
-The rules of what makes sense (cron expressions, time zones, handlers) are asked here, before the ledger hears of it.
+Cron expressions, time zones and handlers are validated here, before a command is proposed to the ledger.
 """
 
 from __future__ import annotations
@@ -49,15 +49,15 @@ class Schedules:
                 self._end_firing(name, deadline)
 
     def _end_firing(self, name: str, deadline: float) -> None:
-        """The leader may have decided to fire `name` before it knew of the pause: the ledger has taken that, or refuses it from now on."""
+        """Make the ledger refuse any further firing of `name` that the leader decided on before it saw the pause."""
         while (state := self._table.get(name)) is not None and state.is_paused:
             try:
                 self._keys.command(overtake(state), timeout_s=max(0.0, deadline - time.monotonic()))
-            except RefusedByLedger:  # such a decision came first
+            except RefusedByLedger:  # such a firing was applied first
                 continue
             return
 
     def page(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
         with ledger_errors(SHOWS_IT):
-            self._keys.barrier(timeout_s=timeout_s)  # what was answered by another node is seen here too
+            self._keys.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
         return page_of(self._table.states(), names, after=after, coming=coming)

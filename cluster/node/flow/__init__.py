@@ -1,1 +1,1 @@
-"""The thread of tasks in flight."""
+"""The flow thread, which owns a node's queues and its tasks in flight."""

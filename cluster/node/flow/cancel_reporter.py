@@ -1,7 +1,8 @@
-"""Unwanted keys at a node: taken back from its executor, and the ledger is told when that is done (shell).
+"""Withdraws cancelled tasks from the executor, and reports to the ledger when that is done (shell).
 
-The flow thread owns it, as it knows what is in hand. It fixes `unwanted` once a turn, before anything is decided in that turn, and calls
-`turn` when all that was decided is with the executor: so nothing begins behind a report.
+The flow thread owns the reporter. It takes a snapshot of the cancelled keys at the start of each turn, and calls `turn`
+after all of that turn's tasks have reached the executor. No task can therefore start after its cancellation was
+reported.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from quorate.cluster.engine.tables.cancels import CancelsState, CancelsTable, Wi
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorStopped, Outcome, Status, Task
 
-KILL_AFTER_S = 1.0  # a handler may tidy up first
+KILL_AFTER_S = 1.0  # lets the handler clean up first
 TELL_S = 5.0
-AGAIN_S = 0.5  # after the ledger did not take a report
+AGAIN_S = 0.5  # after a failed report
 
 _log = logging.getLogger(__name__)
 
 
 class CancelReporter:
-    """`undisturbed` and `claimed` have all that is in hand. `wake`: the flow thread has something to do."""
+    """`undisturbed` and `claimed` are the two cores that hold the tasks in flight. `wake` wakes the flow thread."""
 
     def __init__(
         self,
@@ -50,17 +51,17 @@ class CancelReporter:
         table.on_change = wake
 
     def unwanted(self) -> Mapping[int, Wish]:
-        """All keys that are being cancelled, as fixed in this turn."""
+        """Return the keys that are being cancelled, from this turn's snapshot."""
         return self._state.unwanted
 
     def has_news(self) -> bool:
-        """`unwanted` has changed."""
+        """Take a new snapshot of the cancellations, and return whether it has changed."""
         before, self._state = self._state, self._table.state
         return self._state is not before
 
     @property
     def is_open(self) -> bool:
-        """Somebody waits to hear how a task ends."""
+        """Whether a cancellation is waiting for the outcome of a task."""
         return self._cancelled.is_open
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
@@ -73,7 +74,7 @@ class CancelReporter:
         return key in self._state.unwanted or key in self._cancelled
 
     def sort(self, runs: list[Task]) -> tuple[list[Task], list[Task]]:
-        """Those that may begin, and the unwanted ones."""
+        """Split `runs` into the tasks that may start and the cancelled ones."""
         if not (self._state.unwanted or self._cancelled.is_open):
             return runs, []
         unwanted = [task for task in runs if self.is_unwanted(task.key)]
@@ -83,7 +84,7 @@ class CancelReporter:
         if not self._state.number:
             return
         orders = self._cancelled.look(self._state, self._in_hand, now)
-        with suppress(ExecutorStopped):  # then nothing runs, and what it had comes back
+        with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
             if orders.interrupt:
                 self._executor.return_or_interrupt(orders.interrupt, kill_after_s=None)
             if orders.kill:
@@ -92,7 +93,7 @@ class CancelReporter:
         self._tell(now)
 
     def _in_hand(self, keys: Iterable[int]) -> Mapping[int, bool]:
-        """Those of `keys` that are here, and whether they run or wait to."""
+        """Map each of `keys` that is in flight here to whether it is running or queued in the executor."""
         found: dict[int, bool] = {}
         for key in keys:
             state = self._claimed.state(key)
@@ -113,7 +114,7 @@ class CancelReporter:
             self._cancelled.reported(report)
         else:
             self._again_at = now + AGAIN_S
-            _log.debug("cancellations_not_reported why=%s", error)  # without a majority: said elsewhere
+            _log.debug("cancellations_not_reported why=%s", error)  # a missing quorum is reported elsewhere
 
     def _tell(self, now: float) -> None:
         session = self._keys.session

@@ -1,8 +1,8 @@
-"""Claimed tasks at the node: what happens becomes events of `TaskLife`, and its instructions are carried out (shell).
+"""Feeds events to `TaskLife` and carries out its instructions, for tasks that need a claim (shell).
 
-The flow thread owns it and gives it a turn after each batch of news. The ledger is asked through `LedgerCalls`, checks and runs go to the
-executor, and what must stand in Kafka first goes through `ReliableStore`. The node's lease is watched here too: a run under a claim is told
-to end two seconds before the lease does. The executor knows the end of the lease itself, in case this process is stopped meanwhile.
+The flow thread owns this object, and calls `turn` after each batch of events. Ledger calls go through `LedgerCalls`,
+checks and runs go to the executor, and Kafka writes go through `ReliableStore`. Claimed runs are interrupted two
+seconds before the node's lease ends. The executor also knows when the lease ends, in case this process is suspended.
 """
 
 from __future__ import annotations
@@ -60,14 +60,14 @@ from quorate.cluster.values.topics import dead_topic, results_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
 from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
-LEASE_ENDS_S = 2.0  # before the end: time to interrupt what runs, then to kill it
+LEASE_ENDS_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0
 
 ToStore = StoreResults | StoreRetry | StoreDead
 
 
 class ClaimedTasks:
-    """`runs` has the tasks to offer to the executor. Records that are done with are appended to `settled`.
+    """`runs` has the tasks to offer to the executor. Completed and returned records are appended to `settled`.
 
     `starting` counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
     """
@@ -103,7 +103,7 @@ class ClaimedTasks:
             self._carry_out(instruction)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
-        """Of runs and checks of keys that are here."""
+        """Process the outcomes of runs and checks of the keys in `TaskLife`."""
         plain: list[int] = []
         with_results: list[Outcome] = []
         endings: list[Ended] = []
@@ -190,7 +190,7 @@ class ClaimedTasks:
         return ended_as(ending, outcome, record, self._retrying)
 
     def _note(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
-        """For the history. Of a run without a claim it was the first attempt."""
+        """Note a run for the history. A run without a claim counts as the first attempt."""
         record = self.flow.record(key)
         if record is not None:
             attempt = self.flow.holds(key)[0] or 1
@@ -200,9 +200,9 @@ class ClaimedTasks:
         try:
             self._executor.check(self._checks)
         except ExecutorFull:
-            return  # asked at the next turn
+            return  # retried in the next turn
         except ExecutorStopped:
-            pass  # the ledger is closed: what waits for an answer is recovered by its next owner
+            pass  # the node is stopping, and the next owner recovers the unchecked tasks
         self._checks = []
 
     def _count(self, event: Event) -> None:

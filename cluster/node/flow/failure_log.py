@@ -1,6 +1,6 @@
-"""What failed, counted by handler and in the log of the node that ran it: a line for each run, an error for each task that died (shell).
+"""Counts failures by handler, and logs a warning for each retried run and an error for each dead task (shell).
 
-When many fail at once the log gets a part of them, and how many more there were.
+The log is rate-limited, and reports how many lines were suppressed.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _log = logging.getLogger("quorate.tasks")
 
 
 class FailureLog:
-    """For one thread; others may copy the counts. `error`: its first line is said."""
+    """For one thread, but others may copy the counts. Only the first line of an error is logged."""
 
     def __init__(self) -> None:
         self._second, self._said, self._unsaid = 0, 0, 0

@@ -1,7 +1,7 @@
-"""Undisturbed first runs at the node: instructions of `FastPath` carried out, marks and acknowledgements brought back to it (shell).
+"""Carries out the instructions of `FastPath`, and feeds marks and Kafka's acknowledgments back to it (shell).
 
-One thread owns it, the flow thread. It is the short way, at a hundred thousand tasks a second: nothing here is done for a single task that
-can be done for a batch.
+The flow thread owns this object. It handles up to a hundred thousand tasks per second, so it works in batches wherever
+it can.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ ToStore = StoreResults | StoreDead
 
 
 class FastPathTasks:
-    """`runs` has the tasks to offer to the executor. Records that are done with are appended to `settled`."""
+    """`runs` has the tasks to offer to the executor. Completed and returned records are appended to `settled`."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class FastPathTasks:
         self._calls, self._notes = LedgerCalls(keys, heard), notes
         self.overtaken = 0
         self.flow = flow
-        self.buried: Counter[str] = Counter()  # by handler: could never run
+        self.buried: Counter[str] = Counter()  # tasks that were dead-lettered without running, by handler
         self.runs: list[Task] = []
         self.counters = dict.fromkeys(("marked", "done", "dead", "cancelled", "expired"), 0)
 

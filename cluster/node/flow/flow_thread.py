@@ -1,7 +1,7 @@
 """The one thread that owns a node's queues and its tasks in flight (shell).
 
-It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from the
-scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor.
+It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from
+the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What crosses between the two ways of a task: a key has its place in one core only (on the flow thread).
+"""Moves tasks from `FastPath` to `TaskLife`, so that a key is in only one of the two cores (flow thread only).
 
-Undisturbed first runs of at-least-once tasks are in `FastPath`. When one fails, its partition is lost while it runs, or a record that is
-to be claimed comes with its key, `TaskLife` has it from then on.
+First runs of at-least-once tasks are in `FastPath`. `TaskLife` adopts such a task if it fails, if its partition is lost
+while it runs, or if another record with its key arrives and needs a claim.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.executor import Outcome, Status
 
 
 class HandOver:
-    """`counters`: runs without a claim that died or were lost."""
+    """Routes records and outcomes to their core. `counters` counts the unclaimed runs that died or were lost."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class HandOver:
         self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
 
     def arrived(self, event: claims.Arrived, now: float) -> None:
-        """A key has its place in one core only."""
+        """Pass records to `TaskLife`. A key in `FastPath` is adopted if it is running, and else stays there."""
         records = event.records
         if len(self._tasks.flow):
             records = []
@@ -57,7 +57,7 @@ class HandOver:
             self._claimed.hear(claims.Arrived(records=records), now)
 
     def adopt(self, keys: Sequence[int], now: float, *, is_revoked: bool = False) -> None:
-        """From here on these runs are ended by the claimed way, and so are all further records of their keys."""
+        """Move running tasks, and any duplicate records of their keys, from `FastPath` to `TaskLife`."""
         first: list[Record] = []
         doubles: list[Record] = []
         for key in keys:
@@ -76,7 +76,7 @@ class HandOver:
         return Record(task, one.after, place, offset, self._terms.terms_if_any(one.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
-        """These returned None: mostly only their own core has to hear of it."""
+        """Process runs that returned None. Usually only `FastPath` needs to be notified."""
         if self._cancels.is_open or not self._claimed.flow.keys().isdisjoint(keys):
             self.ended([Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys], now)
         else:
@@ -97,7 +97,7 @@ class HandOver:
         failed: list[int] = []
         held = self._claimed.flow.keys()
         for outcome in outcomes:
-            if outcome.seq in held:  # the key of a check may be another
+            if outcome.seq in held:  # a check's `key` may differ from its `seq`
                 of_claimed.append(outcome)
             elif outcome.status is not Status.DONE:
                 if self._is_failure(outcome):
@@ -121,10 +121,10 @@ class HandOver:
             self._claimed.ended(of_claimed, now)
 
     def _is_failure(self, outcome: Outcome) -> bool:
-        """Of a run without a claim that did not succeed; the other endings are dealt with here."""
+        """Return whether an unsuccessful unclaimed run is a failure. Other endings are passed to `FastPath` here."""
         ending = ENDINGS[outcome.status]
         if self._cancels.is_unwanted(outcome.key):
-            ending = Ending.CANCELLED  # however it ended: it is not tried again
+            ending = Ending.CANCELLED  # a cancelled task is not retried, however it ended
         if ending is Ending.DIED or ending is Ending.LOST:
             self.counters[ending.value] += 1
         place = self._tasks.flow.place(outcome.key)

@@ -1,4 +1,4 @@
-"""Answers the dispatcher's questions about this node, from the parts that know (the `NodeState` protocol)."""
+"""Implements the `NodeState` protocol, through which the dispatcher queries the node's components."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """The node's state as the flow thread sees it. `key in state` is true for a key in flight in either lifecycle core."""
+    """The node's state as the flow thread sees it. `key in state` is true for a key in flight in either core."""
 
     def __init__(self, context: FlowContext, fast_path: FastPath, life: TaskLife) -> None:
         self._context, self._handlers = context, context.executor.handlers

@@ -1,8 +1,8 @@
-"""How runs ended on this node, noted for the history until it is stored (shell: threads meet here).
+"""Buffers finished runs for the history until another thread stores them (shell).
 
-Mostly the flow thread notes. What failed is all kept. What simply ended may be a hundred thousand a second, and of that as much is kept as
-costs nothing that one could measure: an allowance refills with time, so that the kept runs are spread over it, and a burst of some
-thousands is kept whole. Runs that took a millisecond or more are kept before those that were over at once.
+Most entries come from the flow thread. All failures are kept. Successful runs can reach a hundred thousand per second,
+so they are sampled with a token bucket, which spreads them over time and keeps a burst of a few thousand whole. Runs
+that took at least a millisecond take precedence over shorter ones.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from quorate.cluster.values.history_block import ERROR_BYTES_MAX, EndedRun, RunS
 KEPT_A_SECOND = 2_000
 BURST = 5_000
 PIECE = 100
-LONG_S = 0.001  # shorter runs are told as 0
-NOTED_MAX = 200_000  # while nobody stores them
+LONG_S = 0.001  # shorter runs are reported as 0
+NOTED_MAX = 200_000  # bounds the buffer while it is not being stored
 FAILED_MAX = 10_000
-_new = tuple.__new__  # what EndedRun._make does, at half the price
+_new = tuple.__new__  # does the same as EndedRun._make, at half the cost
 NO_TIMES: Mapping[int, float] = {}
 
 
 class Allowance:
-    """How many runs that ended well may be noted now. For one thread. `left_out`: those that were not, ever.
+    """A token bucket for noting successful runs. For one thread. `left_out` counts all runs that were skipped.
 
-    Once it is used up it waits for a piece: to note a few runs at a time costs thrice as much as to note many.
+    Once empty, it waits for `PIECE` tokens, because noting runs a few at a time costs three times as much per run.
     """
 
     def __init__(self) -> None:
@@ -38,7 +38,7 @@ class Allowance:
         self._room, self._at_ms, self._is_open = float(BURST), 0, True
 
     def choose(self, keys: Sequence[int], run_s: Mapping[int, float], now_ms: int) -> Sequence[int]:
-        """`run_s`: of those that ran for long, which go on credit."""
+        """Return the keys to note. Long runs, which are those in `run_s`, may overdraw the bucket by one burst."""
         self._room = min(BURST, self._room + max(0, now_ms - self._at_ms) * KEPT_A_SECOND / 1000)
         self._at_ms = now_ms
         self._is_open = self._room >= (1 if self._is_open else PIECE)
@@ -56,43 +56,43 @@ class Allowance:
 
 
 class RunNotes:
-    """`is_kept` False: nothing is noted. `now_ms`: the wall clock."""
+    """The buffer of finished runs. Nothing is noted unless `is_kept` is set. `now_ms` is the wall clock."""
 
     def __init__(
         self, *, is_kept: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     ) -> None:
         self._is_kept, self._now_ms = is_kept, now_ms
-        self._noted: deque[EndedRun] = deque(maxlen=NOTED_MAX)  # each step of it is atomic
+        self._noted: deque[EndedRun] = deque(maxlen=NOTED_MAX)  # each deque operation is atomic
         self._told_left_out = 0
         self._allowed = Allowance()
         self._failed: dict[
             int, tuple[int, float]
-        ] = {}  # what follows is not decided yet: when it ended, how long it ran
+        ] = {}  # key -> (end time, run time) of failures whose consequence is not decided yet
 
     def take(self) -> tuple[list[EndedRun], int]:
-        """What was noted since the last call, and how many runs that ended well were not. For one other thread."""
+        """Return the runs noted since the last call, and the number skipped. Only one other thread may call this."""
         runs = [self._noted.popleft() for _ in range(len(self._noted))]
         before, self._told_left_out = self._told_left_out, self._allowed.left_out
         return runs, self._told_left_out - before
 
     def cancelled(self, keys: Sequence[int]) -> None:
-        """These ran nowhere, and nobody has their records in hand: of what handler they are is not known. Any thread."""
+        """Note tasks that were cancelled while no node had them in flight, so their handler is unknown. Any thread."""
         if self._is_kept:
             now_ms = self._now_ms()
             self._noted.extend(EndedRun(key, "", "", RunState.CANCELLED, 0, now_ms, now_ms) for key in keys)
 
-    # On the flow thread.
+    # Only the flow thread calls the methods below.
 
     def chosen(self, keys: Sequence[int], run_s: Mapping[int, float] = NO_TIMES) -> Sequence[int]:
-        """Those of `keys`, which ended well, that are to be noted. `run_s`: of those that ran for long."""
+        """Return those of the error-free `keys` that should be noted. `run_s` has the run times of long runs."""
         return self._allowed.choose(keys, run_s, self._now_ms()) if self._is_kept else ()
 
     def ended(
         self, keys: Sequence[int], values: Sequence[bytes], state: RunState, run_s: Mapping[int, float] = NO_TIMES
     ) -> None:
-        """Without an error: first runs, or tasks that never ran."""
+        """Note a batch of first runs, or of tasks that never ran, that ended without an error."""
         columns = decode_columns(values) if values else None
-        if columns is None:  # one of them has options
+        if columns is None:  # at least one task has options
             for key, value in zip(keys, values, strict=True):
                 self.note(key, value, state, run_s=run_s.get(key, 0.0))
             return
@@ -103,10 +103,10 @@ class RunNotes:
         self._noted.extend(map(_new, repeat(EndedRun), rows))
 
     def failed(self, key: int, run_s: float) -> None:
-        """What follows is noted by `note`."""
+        """Remember the timing of a failed run, until `note` records its consequence."""
         if self._is_kept:
             self._failed[key] = self._now_ms(), run_s
-            if len(self._failed) > FAILED_MAX:  # of some nothing follows: another node has them by now
+            if len(self._failed) > FAILED_MAX:  # some are never noted, because another node took the task
                 del self._failed[next(iter(self._failed))]
 
     def note(
@@ -120,7 +120,7 @@ class RunNotes:
         error: str = "",
         after_s: float | None = None,
     ) -> None:
-        """One run. `value`: its record. `after_s`: it runs again then."""
+        """Note one run. `value` is the task's record, and `after_s` is the delay before its retry, if any."""
         if not self._is_kept:
             return
         now_ms = self._now_ms()

@@ -65,7 +65,7 @@ class TasksInFlight:
             keys, executor, self.life, retrying, ReliableStore(producer, wake), notes, self.settled, heard=wake
         )
         self.hand_over = HandOver(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
-        self._pending: list[Task] = []  # that the executor has no room for yet
+        self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_full = self._is_fast_path_busy = False
 
     def __len__(self) -> int:
@@ -116,7 +116,7 @@ class TasksInFlight:
         return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
 
     def follow_cancellations(self, now: float) -> None:
-        """Call this first in each turn, so that no task starts after the node has reported that it knows of its cancellation."""
+        """Call this first in each turn, so that no task starts after the node has acknowledged its cancellation."""
         if self._cancels.has_news():
             self._claimed.hear(claims.Unwanted(keys=self._cancels.unwanted()), now)
 

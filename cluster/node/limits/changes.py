@@ -32,7 +32,7 @@ from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, still_unique
 from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 
-APPLIED_WITHIN_S = 2.0  # a changed limit governs this node before its caller hears of it
+APPLIED_WITHIN_S = 2.0  # a changed limit takes effect on this node before the call returns
 SWITCH_WAIT_S = 2.0  # a new cluster switches to the current version just after its first election
 
 _log = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ _log = logging.getLogger(__name__)
 
 @contextmanager
 def ledger_errors(shows_it: str) -> Iterator[None]:
-    """Around a change that the ledger carries out. `shows_it`: the command that tells whether it was."""
+    """Translate the errors of a ledger change. `shows_it` is the CLI command that shows whether it was applied."""
     try:
         yield
     except NoQuorum as error:
@@ -107,7 +107,7 @@ class OperatorChanges:
             raise Refused(why)
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
-        """-> the task that had it, 0 if none."""
+        """Release a unique value, and return the key of the task that had it, or 0."""
         if len(value) > UNIQUE_CHARACTERS_MAX:
             return 0  # no submit can have it
         with ledger_errors("quorate unique free"):
@@ -120,7 +120,7 @@ class OperatorChanges:
         return answer.key
 
     def group(self, change: Callable[..., tuple[str, ...]], node: str, timeout_s: float) -> list[str]:
-        """-> the group afterwards."""
+        """Apply a membership change, and return the resulting voters."""
         with ledger_errors("quorate member list"):
             try:
                 return list(change(node, timeout_s=timeout_s))
@@ -128,7 +128,10 @@ class OperatorChanges:
                 raise Refused(str(error)) from error
 
     def session_ended(self, node: str, session: int, timeout_s: float) -> None:
-        """Every caller of the API can say so: it is believed of an address to which this node has no link and that refuses a new one."""
+        """Close a dead node's session.
+
+        Any API caller can request this, so the node must be disconnected and its address must refuse connections.
+        """
         deadline = time.monotonic() + timeout_s
         try:
             self._keys.barrier(timeout_s=timeout_s)

@@ -1,7 +1,7 @@
-"""What this node holds of totals that all nodes share, by the word of the ledger (shell).
+"""Tracks the shares of cluster-wide limits that the ledger has granted to this node (shell).
 
-The ledger sees to it that all parts together are never more than the total. One question is open at a time: a late one must not take effect
-behind its successor.
+The ledger ensures that the shares never add up to more than the total. Only one request is outstanding at a time, so
+that a late request cannot take effect after its successor.
 """
 
 from __future__ import annotations
@@ -16,37 +16,37 @@ from quorate.cluster.engine.load.fair_shares import Asked
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Share, ShareRow
 
 TELL_S = 2.0
-LEASE_LEFT_S = 3.0  # less: others may soon have what is held here
+LEASE_LEFT_S = 3.0  # with less of the lease left, other nodes may soon get these shares
 NOTHING = Share(0, 0)
 
 _log = logging.getLogger(__name__)
 
 
 class _Open(NamedTuple):
-    """A question to the ledger whose answer is not known yet."""
+    """A ledger request whose result is not known yet."""
 
     rows: Sequence[ShareRow]
     question: Callable[[], list[Share]]
 
 
 class HeldShares:
-    """For one thread. `session`: whose they are."""
+    """The shares that belong to `session`. For one thread."""
 
     def __init__(self, keys: KeyService) -> None:
         self._keys = keys
         self.session = 0
-        self._shares: dict[str, Share] = {}  # as the ledger answered, less what was given back since
+        self._shares: dict[str, Share] = {}  # as granted by the ledger, less what was returned since
         self._open: _Open | None = None
 
     def is_leased(self) -> bool:
-        """False: nothing more may start of what is held here."""
+        """Return whether enough of the lease is left to start tasks under these shares. A new session resets them."""
         session, until_s = self._keys.lease()
         if session != self.session:
             self.session, self._shares, self._open = session, {}, None
         return bool(session) and until_s - time.monotonic() >= LEASE_LEFT_S
 
     def is_known(self) -> bool:
-        """False: a question has no answer yet."""
+        """Try to resolve the outstanding request, and return whether there is none left."""
         self._answer()
         return self._open is None
 
@@ -54,14 +54,14 @@ class HeldShares:
         return self._shares.get(subject, NOTHING)
 
     def names(self) -> list[str]:
-        """All that anything is held or wanted of."""
+        """Return the subjects of which this node holds or wants a share."""
         return list(self._shares)
 
     def others(self, subject: str) -> Mapping[int, Share]:
         return {one: share for one, share in self._keys.shares(subject).items() if one != self.session}
 
     def ask(self, totals: Mapping[str, int], asked: Mapping[str, Asked]) -> bool:
-        """False: the ledger knows all of it already."""
+        """Request the shares that differ from the ledger's, and return whether there were any."""
         rows = []
         for subject, one in asked.items():
             mine = self.mine(subject)
@@ -91,11 +91,11 @@ class HeldShares:
             self._shares = {name: share for name, share in self._shares.items() if share != NOTHING}
 
     def _read(self) -> list[Share]:
-        """What is true after a question that was refused, or that nobody remembers any more: neither takes effect later."""
+        """Read the shares after a request was refused or forgotten by the ledger. Neither can take effect later."""
         assert self._open is not None
         try:
             self._keys.barrier(timeout_s=TELL_S)
-        except OutcomeUnknown as error:  # its id is not that of the question: the next look asks anew
+        except OutcomeUnknown as error:  # this is the barrier's call ID, not the request's, so it must not be repeated
             raise NoQuorum(str(error)) from error
         return [self._keys.shares(row.name).get(self.session, NOTHING) for row in self._open.rows]
 

@@ -1,7 +1,7 @@
 """Applies the replicated limits on this node.
 
-The ledger's thread replaces the rules. Another thread then updates the executor, which returns its queued tasks of whatever
-was paused or purged so that the new rules apply to them. Every node logs every change and who made it.
+The ledger's thread replaces the rules. Another thread then updates the executor, which returns its queued tasks of
+paused or purged handlers and lanes so that the new rules apply to them. Every node logs every change and who made it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.totals import totals_of, within
 from quorate.executor import Executor, Lane
 
-LOGGED_MAX = 50  # changes at once, when a node has caught up
+LOGGED_MAX = 50  # the most changes that are logged together, as after catching up
 
 _log = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ class LimitsInForce:
         self._max_backlog_s = max_backlog_s
         self._applied = threading.Condition()
         self._tuning = threading.Lock()
-        self._shares: Mapping[str, int] = {}  # of limits over all nodes, by subject
+        self._shares: Mapping[str, int] = {}  # of cluster-wide limits, by subject
 
     def _follow(self) -> None:
         self._rules = OperatorRules.of(self.table.state)

@@ -1,4 +1,4 @@
-"""The replicated limits as the API and the command line show them."""
+"""Converts the replicated limits to the view that the API and the CLI show."""
 
 from __future__ import annotations
 

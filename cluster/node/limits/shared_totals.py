@@ -1,8 +1,8 @@
-"""This node's part of limits over all nodes, such as five runs of a handler in the whole cluster (shell around `fair_shares.py`).
+"""Manages this node's shares of cluster-wide concurrency and rate limits (shell around `fair_shares.py`).
 
-The ledger sees to it that all parts together are never more than the total. This thread asks for more when tasks wait, gives back what
-others are short of, and tells the executor. Without a lease of the ledger nothing more of such handlers starts here: by the time when
-others may get this node's part, its last runs have had some seconds to end.
+The ledger ensures that the shares never add up to more than the total. This thread requests more when tasks are
+waiting, returns what other nodes need, and updates the executor. When the node's lease is about to end, no more tasks
+of such handlers start here, so the last runs have a few seconds to finish before other nodes can get the share.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
-LOOK_S = 0.05  # while there are totals
-TURN_S = 2.0  # of what cannot be divided among the nodes
+LOOK_S = 0.05  # while there are cluster-wide limits
+TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
 
 
 class SharedTotals:
@@ -71,7 +71,7 @@ class SharedTotals:
             queued, running = use[_handler(subject)]
             queued += sum(count for (handler, _), count in self._flow.waiting.items() if handler == _handler(subject))
             used = Used(queued, running, self._in_force.get(subject, 0))
-            if subject.startswith(RATE):  # who has work for it could use all
+            if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
                 used = Used(total if queued else 0)
             asked[subject] = ask(total, held.session, held.mine(subject), held.others(subject), used, turn)
         self._tell({subject: one.limit for subject, one in asked.items()})

@@ -1,7 +1,7 @@
-"""This node's part of the limits for each tenant: leases of the ledger, held while tasks run or are about to (shell).
+"""Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to (shell).
 
-The ledger takes a thousand names of shared totals. So what is not needed any more is given back at once, and before more is asked for; and
-new names are asked for a few at a time, as a question is refused as a whole.
+The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
+more are requested. New names are requested a few at a time, because a request is refused as a whole.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
-LOOK_S = 0.05  # while something is here
+LOOK_S = 0.05  # while this node holds or wants a share
 REST_S = 0.5
-TURN_S = 2.0  # of what cannot be divided among the nodes
-ROWS_MAX = 300  # of a question
+TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
+ROWS_MAX = 300  # per request
 NEW_MAX = 50
 
 
@@ -43,7 +43,7 @@ class TenantLeases:
             rest_s = LOOK_S if self._held.names() else REST_S
 
     def _look(self) -> bool:
-        """True: the ledger has answered, so there is more to allot."""
+        """Update the shares once. Return True if the ledger answered a request, so there may be more to allot."""
         if not self._held.is_leased():
             self._flow.allot_tenants(TenantLimits.stop)
             return False

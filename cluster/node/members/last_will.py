@@ -1,9 +1,9 @@
-"""What is said when this node's process has died: that its session is over (shell).
+"""Arranges for this node's session to be closed as soon as its process dies (shell).
 
-Time never proves a death, so what a node had claimed waits for the end of its lease. But the executor's fork server outlives the node by a
-moment: the kernel tells it that neither the node nor a runner is left, and then it becomes `client/last_will.py`. That program tells any
-living node, which closes the session in the ledger, and the claims are taken over at once. Where nothing can be said, as when the machine
-has died, the lease ends as ever.
+A node's claims normally stay valid until its lease ends. However, the executor's fork server briefly outlives the node.
+Once the kernel reports that the node and all its runners are gone, the fork server executes `client/last_will.py`. That
+program asks any live node to close the session, so the claims are taken over immediately. If it cannot run, as when the
+machine fails, the lease expires as usual.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.executor import Executor
 
 
 class LastWill:
-    """Kept up to date: `renew` now and then, by one thread. `files`: where the API of the others is encrypted."""
+    """One thread calls `renew` periodically. `files` are the TLS files, if the other nodes' API uses TLS."""
 
     def __init__(self, node: str, keys: KeyService, executor: Executor, files: TlsFiles | None) -> None:
         self._node, self._keys, self._executor, self._files = node, keys, executor, files
@@ -33,7 +33,7 @@ class LastWill:
 
 
 def command(node: str, session: int, addresses: Sequence[str], files: TlsFiles | None) -> tuple[str, ...]:
-    """Empty where no other node could be told."""
+    """Return the command line that reports this node's death, or an empty tuple if there is no node to notify."""
     if not addresses:
         return ()
     told = (sys.executable, "-m", "quorate.cluster.client.last_will", node, str(session), ",".join(addresses))

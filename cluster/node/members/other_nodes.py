@@ -1,4 +1,4 @@
-"""The latest news of the other nodes, and the handlers that they have (shell)."""
+"""Provides the latest status of the other nodes, and the handlers that they have (shell)."""
 
 from __future__ import annotations
 

@@ -134,7 +134,7 @@ class PartitionKeeper:
 
     @property
     def trouble(self) -> str:
-        """Why this node is not ready, or "". A missing quorum is not a reason, because that is not this node's fault."""
+        """Why this node is not ready, or "". A missing quorum is not a reason, because it is not this node's fault."""
         session = self._session()
         if session in (NOBODY, self._settled_session) or self._is_drained or not self._may_own():
             return ""

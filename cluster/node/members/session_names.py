@@ -1,4 +1,4 @@
-"""Whose a session is, in the words that people know: the node's name, else its address (pure)."""
+"""Resolves a session to the name of its node, or else to its address (pure)."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from quorate.consensus import KeyService, SessionView
 
 
 class SessionNames:
-    """For one call: what is looked up is looked up once. `own_name`: of the node that answers."""
+    """Caches its lookups, so use one instance per request. `own_name` is this node's name."""
 
     def __init__(self, keys: KeyService, own_name: str) -> None:
         self._keys, self._own_name = keys, own_name
 
     def __call__(self, session: int) -> tuple[str, bool]:
-        """-> whose it is, and whether it is open. ("", False) of a closed one that left nothing behind."""
+        """Return the session's node and whether it is open, or `("", False)` if the ledger has forgotten it."""
         if session == self._keys.session:
             return self._own_name, True
         found = self._sessions.get(session)

@@ -1,4 +1,4 @@
-"""The leader's node gives the votes of members that stay away to others (shell around `engine/members/votes.py`)."""
+"""On the leader, replaces long-absent voters with non-voting nodes (shell around `engine/members/votes.py`)."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ import time
 from quorate.cluster.engine.members.votes import Votes
 from quorate.consensus import ConsensusError, KeyService
 
-CHANGE_S = 3.0  # who works without a vote has the whole ledger already
+CHANGE_S = 3.0  # short, because a non-voting node already has the whole ledger
 
 _log = logging.getLogger(__name__)
 
 
 class VoteKeeper:
-    """`after_s`: so long a member may be away; 0: for ever."""
+    """`after_s` is how long a voter may be absent before it is replaced, or 0 to never replace one."""
 
     def __init__(self, keys: KeyService, after_s: float) -> None:
         self._keys, self._after_s, self._votes = keys, after_s, Votes(after_s)
 
     def look(self) -> None:
-        """About once a second."""
+        """Make the next membership change, if one is due. Call this about once a second."""
         if not self._after_s:
             return
         if not self._keys.statistics().is_leader:

@@ -1,7 +1,7 @@
-"""A node's door to cancellation: keys become unwanted, every node looks, then what runs nowhere is marked (shell).
+"""Cancels tasks: records the request, waits for every node to acknowledge it, and marks those not running (shell).
 
-`tables/cancels.py` says why in this order, `cancels/cancel_answer.py` what is told. A node cut off here leaves unwanted keys behind,
-which run nowhere any more; asked again, at any node, it goes on.
+`tables/cancels.py` explains this order, and `cancels/cancel_answer.py` determines the result. If this node fails
+partway, the tasks still never start, and repeating the call on any node completes the cancellation.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Outcome
 
-LOOK_MAX_S = 3.0  # one call's patience with a silent node; its caller asks again
+LOOK_MAX_S = 3.0  # how long one call waits for a silent node; the caller can retry
 PAUSE_S, PAUSE_MAX_S = 0.001, 0.02
 
 _log = logging.getLogger(__name__)
 
 
 class Cancels:
-    """Thread-safe. `name`: of this node."""
+    """Thread-safe. `name` is this node's name."""
 
     def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
         self._name, self._keys, self._table, self._history = name, keys, table, history
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
-        """Raises `Unavailable`."""
+        """Cancel tasks, and return the result for each. Raises `Unavailable`."""
         deadline = time.monotonic() + timeout_s
         at_first = self._known(keys)
         number = self._ask(unwanted(keys, is_forced=is_forced), timeout_s)
@@ -60,7 +60,7 @@ class Cancels:
         return number
 
     def _await_others(self, number: int, timeout_s: float) -> list[int]:
-        """Until all open sessions have looked -> those that have not."""
+        """Wait until all open sessions have acknowledged cancellation `number`, and return those that have not."""
         deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
         while True:
             open_sessions = [one.number for one in self._keys.sessions() if one.open]
@@ -71,7 +71,7 @@ class Cancels:
             pause_s = min(pause_s * 1.5, PAUSE_MAX_S)
 
     def _mark(self, keys: Sequence[int], deadline: float) -> None:
-        """What others have claimed or executed meanwhile stays as it is, and shows when it is read."""
+        """Mark keys as cancelled. The ledger skips those that were claimed or executed in the meantime."""
         if not keys:
             return
         try:

@@ -1,8 +1,8 @@
-"""A node's door to dead tasks: looked for in slices of the dead topic, retried or discarded in bulk (shell).
+"""Lists the dead-letter queue page by page, and retries or discards its tasks in bulk (shell).
 
-A retry is a new task with a key of its own and `retry_of` in its envelope. It is bound in the ledger to the dead key before it is stored,
-and the dead task is settled after that; so a command that is cut off in between and run again, on any node, finds the same new key, and
-nothing is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
+A retry is a new task with its own key and with `retry_of` in its envelope. The new key is bound to the dead key in the
+ledger before the task is stored, and the dead task is settled last. An interrupted command that is run again on any
+node therefore finds the same new key, so no task is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ from quorate.consensus import ConsensusError, KeyService
 
 _log = logging.getLogger(__name__)
 
-SLICE_S = 3.0  # of one call spent looking
+SLICE_S = 3.0  # the longest that one call scans
 PAGE_TASKS_MAX = 500
-PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of a message
+PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 ASK_S = 2.0
-COUNTED_KEYS_MAX = 1000  # one by one; of more, a few that are not dead after all do not matter
+COUNTED_KEYS_MAX = 1000  # up to this many are verified in the ledger; above it, a slight overcount does not matter
 RETRY_BOUND_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
 
 
@@ -48,7 +48,7 @@ class _Slice:
 
 
 class DeadTasks:
-    """Thread-safe. `producer`: one whose records all replicas acknowledge."""
+    """Thread-safe. `producer` must use `acks=all`."""
 
     def __init__(
         self,
@@ -72,8 +72,11 @@ class DeadTasks:
     def settle(
         self, verb: str, chosen: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
     ) -> SettledPage:
-        """Raises `Refused`, `Unavailable`. What was settled before is left alone, and said to be so where it is named. So is what was
-        submitted since the first page, as the retries of these calls that died again: the cursor carries that time."""
+        """Retry or discard one page of dead tasks. Raises `Refused`, `Unavailable`.
+
+        Tasks that are already settled are skipped, and reported as such if the filter names them. Tasks submitted since
+        the first page are skipped too, such as retries that have died again; the cursor carries that time.
+        """
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
@@ -96,7 +99,7 @@ class DeadTasks:
 
     @property
     def counters(self) -> dict[str, int]:
-        """`dead_open`: tasks that no operator has dealt with."""
+        """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
         return {**self._counters, "dead_open": self._open_count()}
 
     def _open_count(self) -> int:
@@ -104,7 +107,7 @@ class DeadTasks:
         return sum(map(self._is_dead, keys)) if count <= COUNTED_KEYS_MAX else count
 
     def _is_dead(self, key: int) -> bool:
-        """By the word of the ledger: the record may be of a run whose task succeeded later."""
+        """Check the ledger, because a task can have a dead record and still have succeeded later."""
         return self._keys.outcome(key) in FINAL_FAILURES
 
     def _look(
@@ -146,7 +149,7 @@ class DeadTasks:
             )
 
     def _await_marks(self, timeout_s: float) -> None:
-        """So that a task whose death any node has told is dead here too. Without a majority this node shows what it knows."""
+        """Catch up with the ledger, to see every task that any node reports as dead. Without a quorum, go on."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
@@ -183,7 +186,7 @@ class DeadTasks:
         return views + self._settle(Verb.RETRY, settled, who, deadline)
 
     def _retriable(self, one: FoundDead) -> tuple[str, bytes] | str:
-        """Topic and record of its retry, or why there is none."""
+        """Return the topic and record of a task's retry, or the reason why it cannot be retried."""
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"

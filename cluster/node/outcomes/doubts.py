@@ -1,9 +1,10 @@
 """Lists tasks that are in doubt, and records an operator's decision about them (shell).
 
-A key is in doubt when its check could not tell whether an attempt had its effect. It stays so until an operator has looked: *executed*
-makes it final, *retry* lets it run, without a check. Nothing else moves it; its record stays in the log and delays no other task.
+A task is in doubt when its check cannot determine whether an attempt took effect. Only an operator ends that state:
+*executed* marks the task as done, and *retry* runs it again without a check. Meanwhile its record stays in the log and
+delays no other task.
 
-Beside them stand the keys of which more may have happened than should: a run that was marked when another session had its key already.
+This module also lists possible double effects: runs that finished after another session had taken over their key.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Doubts:
         self._keys, self._stored, self._held = keys, stored, held
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
-        self._logged = 0  # how many were in doubt when it was last logged
+        self._logged = 0  # the number in doubt at the last call of `watch`
         self._logged_overtaken = 0
 
     def page(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
@@ -53,7 +54,7 @@ class Doubts:
         return DoubtsPage(doubts=tuple(views), total=len(doubts), next=wanted[PAGE_DOUBTS_MAX - 1] if more else 0)
 
     def resolve(self, keys: Sequence[int], decision: str, *, who: str, timeout_s: float) -> list[ResolvedView]:
-        """Raises `Refused`, `Unavailable`. Safe to repeat: what was decided so before is no error."""
+        """Apply an operator's decision. Repeating a decision is not an error. Raises `Refused`, `Unavailable`."""
         if decision not in WORDS:
             raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
         try:
@@ -81,7 +82,7 @@ class Doubts:
         return [ResolvedView(key=key, error="" if key in decided else self._why_not(key, decision)) for key in keys]
 
     def watch(self) -> None:
-        """Says aloud when more keys are in doubt than before, and when none is left. By one thread, now and then."""
+        """Log when the number of tasks in doubt rises or reaches zero. One thread calls this periodically."""
         count = self._keys.statistics().in_doubt_count
         if count > self._logged:
             _log.error(
@@ -124,7 +125,7 @@ class Doubts:
         self._logged_overtaken = count
 
     def _why_not(self, key: int, decision: str) -> str:
-        """Of a key that was not in doubt when its turn came; "" if it is as it was to be."""
+        """Return the error for a key that was not in doubt, or "" if its state already matches the decision."""
         outcome, claim = self._keys.outcome(key), self._keys.claim_of(key)
         if outcome is not None:
             is_so = decision == "executed" and outcome is Outcome.DONE
@@ -136,7 +137,7 @@ class Doubts:
         return f"key {key} is not in doubt: session {claim.session} has claimed it for attempt {claim.attempt}"
 
     def _await_ledger(self, timeout_s: float) -> None:
-        """What any node was told is known here too; without a majority, what this node knows."""
+        """Catch up with the ledger. Without a quorum, continue with the local replica."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:

@@ -24,15 +24,15 @@ from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Lane
 
-LONGEST_MAX = 100  # of what runs here, to find the longest of a lane
-RUNS_MAX = 50  # of one task; a handler may be tried for months
-CLOCKS_MS = 60_000  # those of two nodes may differ by so much
-OFFSET_MAX_S = 86_399  # of a time zone
+LONGEST_MAX = 100  # running tasks that are searched for the longest one of a lane
+RUNS_MAX = 50  # per task, which may be retried for months
+CLOCKS_MS = 60_000  # the tolerated clock skew between nodes
+OFFSET_MAX_S = 86_399  # the largest UTC offset
 OPEN = (TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
 
 
 class Explanations:
-    """Thread-safe. `name`: of this node. `lane_for(handler, kind)`: where it is routed now."""
+    """Thread-safe. `name` is this node's name, and `lane_for(handler, kind)` returns the current lane."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Explanations:
         self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
-        """Raises `Refused`, `Unavailable`."""
+        """Explain the state of a task. Raises `Refused`, `Unavailable`."""
         if not 0 < key < 2**63:
             raise Refused(f"{key} is not a valid task key")
         if abs(utc_offset_s) > OFFSET_MAX_S:
@@ -123,7 +123,7 @@ class Explanations:
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
         if (here := facts.place or facts.handler_here) is not None and here.lane is not None:
-            lane = here.lane  # the cluster learns it only from runs that have ended
+            lane = here.lane  # the cluster's label lags, because it is learned from finished runs
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
@@ -138,7 +138,7 @@ class Explanations:
         )
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:
-        """The newest first. It is looked back to when the task was submitted; if that is not known, until a run of it tells."""
+        """Return a task's runs, newest first, searching back to its submit time, which any run reveals if unknown."""
         chosen = TaskFilter(keys=(key,))
         try:
             if not submitted_ms:

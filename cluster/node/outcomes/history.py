@@ -1,7 +1,7 @@
-"""A node's door to the history of tasks: what ended is stored once a second, and looked for by whoever asks (shell).
+"""Stores finished runs in the history topic once a second, and searches that topic (shell).
 
-Any node answers for all, as the history stands in Kafka. A call looks at the newest first, for some seconds at most, and says where the
-next one is to go on.
+The history is in Kafka, so any node can answer for the whole cluster. A call searches from the newest record backward
+for a few seconds at most, and returns a cursor for the next call.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from quorate.cluster.values.topics import history_topic
 from quorate.cluster.values.views import HistoryPage, TaskFilter
 
 PARTITION = 0
-SLICE_S = 3.0  # of one call spent looking
+SLICE_S = 3.0  # the longest that one call scans
 PAGE_RUNS_MAX = 500
 
 _log = logging.getLogger(__name__)
 
 
 class TaskHistory:
-    """Thread-safe. `store` is called about once a second, and after the last run; `is_kept` False: there is none."""
+    """Thread-safe. Call `store` about once a second and after the last run. `is_kept` enables the history."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class TaskHistory:
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
-        """What ended since the last call."""
+        """Send the runs that have ended since the last call to Kafka."""
         with self._storing:
             runs, left_out = self._notes.take()
             self.counters["history_runs"] += len(runs)
@@ -60,7 +60,7 @@ class TaskHistory:
         self.store()
 
     def page(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
-        """Raises `Refused`, `Unavailable`."""
+        """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
         refuse_filter(chosen)
         place = parse_cursor(cursor)
         if not self._is_kept:
@@ -88,7 +88,7 @@ class TaskHistory:
         )
 
     def _hear(self, answers: Sequence[Answer]) -> None:
-        """The history is for people who look: what Kafka does not take is not sent again."""
+        """Count failed writes. They are not retried, because the history is only informational."""
         for _, reason in answers:
             if reason is not None:
                 self.counters["history_lost"] += 1

@@ -1,8 +1,8 @@
-"""The reader of the topics of results and of dead tasks: each node reads both, and answers from what it read (shell).
+"""Reads the results and dead-letter topics on every node, and answers queries from an index of them (shell).
 
-Kafka is the store, so results outlive every node; `result_index.py` says what a node remembers of them. What is known of dead tasks (which
-are there, which were dealt with, where the newest stand) serves those who look for them in the topic. A record under `FLOOR_KEY` in the
-results topic is no result: it holds a floor, as the view explains.
+Results are stored in Kafka, so they outlive every node. `result_index.py` describes what a node keeps in memory. For
+dead tasks, the reader tracks which exist, which are settled, and where the newest are stored. A record with `FLOOR_KEY`
+in the results topic is not a result. It publishes the floor, below which keys may have lost their results.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ START_ASK_S = 5.0
 POLL_S = 0.2
 LOOK_EVERY_S = 1.0
 ASK_S = 1.0
-TOLD = 4  # the floor is told this often in the slack that Kafka gives,
-BELIEVED = 2  # and is believed at a start if it is younger than this part: what expired after it stands in Kafka still
+TOLD = 4  # the floor is published this many times per retention slack
+BELIEVED = 2  # a floor is trusted if younger than slack / BELIEVED: Kafka still has what expired since
 
 Place = tuple[int, int]  # partition and offset
 Answer = TypeVar("Answer")
@@ -42,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 
 class _Floor(NamedTuple):
-    """As it was told by some node at this time."""
+    """A floor, and when a node published it."""
 
     at_ms: int = 0
     floor: int = 0
@@ -55,8 +55,10 @@ class _Death(NamedTuple):
 
 
 class ResultReader:
-    """Thread-safe. `producer`: one whose records all replicas acknowledge. `handed_out(timeout_s)`: above all keys that were ever handed
-    out, by the word of a majority; None: it did not answer."""
+    """Thread-safe. `producer` must use `acks=all`.
+
+    `handed_out(timeout_s)` returns the lowest key that was never reserved, or None without a quorum.
+    """
 
     def __init__(
         self,
@@ -76,15 +78,15 @@ class ResultReader:
         self._lock = threading.Lock()
         self._news = threading.Condition(self._lock)
         self._fetching = threading.Lock()
-        self._read: dict[tuple[str, int], int] = {}  # (topic, partition) -> all below is in the view
+        self._read: dict[tuple[str, int], int] = {}  # (topic, partition) -> the next offset to index
         self._view = ResultIndex(ttl_s)
         self._errors: Newest[_Death] = Newest(
             lambda item: len(item.reason), items_max=ERRORS_MAX, bytes_max=ERRORS_BYTES_MAX
         )
         self._settled = SettledDead()
-        self._knows_missed = False  # what was deleted before this node could read it is known to the view
+        self._knows_missed = False  # the index accounts for results that were deleted before this node read them
         self._believes_floors = True
-        self._floor = _Floor()  # the newest that was told
+        self._floor = _Floor()  # the newest published floor
         self._told_ms = 0
         self._look_at_s = 0.0
         self._thread = WatchedThread("results", self._run, failed)
@@ -95,9 +97,9 @@ class ResultReader:
             return self._view.find(key, _now_ms())
 
     def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
-        """What stands in these spans, as `find` told of each key. What Kafka did not give in time is left out."""
+        """Read results from the spans that `find` returned for each key. Keys not read in time are omitted."""
         deadline = time.monotonic() + timeout_s
-        if not self._fetching.acquire(timeout=timeout_s):  # one reading at a time bounds what it costs
+        if not self._fetching.acquire(timeout=timeout_s):  # one fetch at a time bounds the cost
             return {}
         try:
             with TopicSlice(self._kafka, self._results_topic, timeout_s=timeout_s) as topic:
@@ -110,7 +112,7 @@ class ResultReader:
 
     def _fetched(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
         spans = {span for of_key in wanted.values() for span in of_key}
-        values: dict[int, tuple[int, Found]] = {}  # with the time of each: the newest counts
+        values: dict[int, tuple[int, Found]] = {}  # with timestamps, because the newest result wins
         for span in spans:
             if time.monotonic() >= deadline:
                 unread = {key for key, of_key in wanted.items() if span in of_key}
@@ -128,34 +130,34 @@ class ResultReader:
         return {key: values[key][1] if key in values else Found(is_gone=True) for key in wanted}
 
     def error(self, key: int) -> tuple[str, tuple[str, ...]] | None:
-        """Why it is dead, and the classes of what was raised; None: nothing is kept."""
+        """Return why a task died and the classes of its exception, or None if that is not in memory."""
         with self._lock:
             found = self._errors.get(key)
         return None if found is None else (found.reason, found.classes)
 
     def dead_places(self, keys: Sequence[int]) -> dict[int, Place | None]:
-        """Those of `keys` that stand in the dead topic, and where, unless that was let go."""
+        """Return the position of each of `keys` that is in the dead-letter topic, or None where it was evicted."""
         with self._lock:
             found = {key: self._errors.get(key) for key in keys if self._settled.knows(key)}
         return {key: None if one is None else one.place for key, one in found.items()}
 
     def is_settled(self, key: int, place: str) -> bool:
-        """Of a dead task, or of a dead record that is no task: then its key is 0."""
+        """Return whether a dead record was retried or discarded. `key` is 0 for a record that is not a task."""
         with self._lock:
             return self._settled.has(key, place)
 
     def dead_open(self, keys_max: int) -> tuple[int, list[int]]:
-        """How many have a dead record that is open; and which, if they are no more than `keys_max`."""
+        """Return the number of unsettled dead records, and their keys if there are at most `keys_max`."""
         with self._lock:
             count = self._settled.open_count()
             return count, self._settled.open_keys() if count <= keys_max else []
 
     def has_read_all(self, timeout_s: float) -> bool:
-        """True: all that Kafka acknowledged before this call is, or was, in the view. False: not within the time."""
+        """Wait until every record that Kafka acknowledged before this call is indexed. Return False on a timeout."""
         return self._has_read({self._results_topic, self._dead_topic}, timeout_s)
 
     def has_read_all_dead(self, timeout_s: float) -> bool:
-        """The same of the dead topic alone: results may come by the hundred thousand."""
+        """Like `has_read_all`, but only for the dead-letter topic, because the results may have a large backlog."""
         return self._has_read({self._dead_topic}, timeout_s)
 
     def _has_read(self, topics: Set[str], timeout_s: float) -> bool:
@@ -174,7 +176,7 @@ class ResultReader:
             )
 
     def _run(self) -> None:
-        if self._patiently(self._ends.read) is None:  # the retention is tried once: Kafka has to be there
+        if self._patiently(self._ends.read) is None:  # retention is set only once, so wait for Kafka first
             return
         reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
         if reason is not None:
@@ -211,7 +213,7 @@ class ResultReader:
             self._ends.close()
 
     def _patiently(self, ask: Callable[[float], Answer]) -> Answer | None:
-        """As soon as Kafka answers: a topic that was just made has no leader yet, a broker may be busy or away. None: told to stop."""
+        """Retry `ask` until Kafka answers, as a new topic may have no leader yet. Return None if the node stops."""
         while not self._thread.stopping.is_set():
             try:
                 return ask(START_ASK_S)
@@ -230,7 +232,7 @@ class ResultReader:
     def _hear_dead(self, place: Place, raw_key: bytes, value: bytes) -> None:
         one = decode_dead(value)
         self._settled.read(raw_key, one)
-        if isinstance(one, DeadRecord) and len(raw_key) == 8:  # which goes on telling why, once it is settled
+        if isinstance(one, DeadRecord) and len(raw_key) == 8:  # the reason is kept even after it is settled
             self._errors.put(int.from_bytes(raw_key, "big"), _Death(one.reason, place, one.classes))
 
     def _hear_floor(self, at_ms: int, value: bytes | None) -> None:
@@ -238,7 +240,7 @@ class ResultReader:
             self._floor = max(self._floor, _Floor(at_ms, decode_key(value)))
 
     def _look_after(self, ends: Mapping[tuple[str, int], int]) -> None:
-        """Now and then. `ends`: of the topics, when this node began to read."""
+        """Periodically expire results, and find or publish the floor. `ends` are the end offsets at startup."""
         if time.monotonic() < self._look_at_s:
             return
         self._look_at_s = time.monotonic() + LOOK_EVERY_S
@@ -256,12 +258,12 @@ class ResultReader:
             self._producer.send(self._results_topic, [record], _log_untold)
 
     def _find_missed(self, now_ms: int) -> None:
-        """Kafka has deleted results before this node could read them: of which keys?"""
+        """Find the key below which Kafka may have deleted results before this node could read them."""
         told = self._floor
         is_believed = self._believes_floors and told.at_ms > now_ms - self._slack_ms // BELIEVED
         floor = told.floor if is_believed else self._handed_out(ASK_S)
         if floor is None:
-            return  # no majority: asked again
+            return  # no quorum; the next call tries again
         with self._news:
             self._view.miss_below(floor)
             self._knows_missed = True

@@ -1,6 +1,6 @@
-"""How many tasks of each handler this node took, ran and lost, and how long they took (shell: it reads the clock).
+"""Reports this node's task counts and run times by handler (shell, because it reads the clock).
 
-Those who do the work count it by batch. What is here only reads the counts: every second, or when somebody asks.
+The components that do the work keep the counts. This module only reads them, every second and on request.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from quorate.cluster.values.views import HandlerRunsView, PeriodView, RunsView
 from quorate.executor import Executor, HandlerRuns
 from quorate.executor.histogram import Histogram
 
-HANDLERS_MAX = 200  # told apart; a metrics system keeps forty numbers of each
+HANDLERS_MAX = 200  # reported by name; each costs a metrics system about forty series
 OTHERS = "(others)"
 
 
 class NodeRuns:
-    """`submitted`, `retried` and `dead`: by handler, since the start."""
+    """`submitted`, `retried` and `dead` return the counts by handler since the node started."""
 
     def __init__(
         self,
@@ -36,13 +36,13 @@ class NodeRuns:
         self._history = RunHistory()
 
     def look(self) -> None:
-        """About once a second, by one thread."""
+        """Sample the totals if that is due. One thread calls this about once a second."""
         now_ms = int(time.time() * 1000)
         if self._history.is_due(now_ms):
             self._history.look(RunTotals.of(self._executor.runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
-        """With the periods that began later than `after_ms`."""
+        """Return the totals, and the periods that started after `after_ms`."""
         ran = self._executor.runs()
         totals = RunTotals.of(ran.values())
         return RunsView(
@@ -52,7 +52,7 @@ class NodeRuns:
         )
 
     def _by_handler(self, ran: Mapping[str, HandlerRuns]) -> tuple[HandlerRunsView, ...]:
-        """The busiest by their names, all others together."""
+        """Return the busiest handlers individually, and all others in one entry."""
         submitted, retried, dead = self._submitted(), self._retried(), self._dead()
         busy: Counter[str] = Counter({name: one.started for name, one in ran.items()})
         for counts in (submitted, retried, dead):

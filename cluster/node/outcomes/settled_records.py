@@ -1,4 +1,4 @@
-"""Dead tasks that somebody has dealt with leave Kafka, or its disks would fill (shell)."""
+"""Deletes old dead-letter records that were retried or discarded, so that Kafka's disks do not fill up (shell)."""
 
 from __future__ import annotations
 
@@ -12,13 +12,17 @@ from quorate.cluster.values.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.kafka_access import KafkaAccess
 from quorate.cluster.values.records import StoredRecord
 
-KEPT_S = 7 * 86_400.0  # for those who look what became of them
+KEPT_S = 7 * 86_400.0  # so that operators can still see what happened to them
 LOOK_EVERY_S = 600.0
 ASK_S = 5.0
 
 
 class SettledRecords:
-    """`outcome_of(key)`: how it was marked, "" if it was not. `is_settled(key, place)`: as this node knows. `kept_s`: since they died."""
+    """Deletes settled records `kept_s` after they were written.
+
+    `outcome_of(key)` returns a key's outcome in the ledger, or "". `is_settled(key, place)` returns whether this node
+    knows the record to be retried or discarded.
+    """
 
     def __init__(
         self,
@@ -35,7 +39,7 @@ class SettledRecords:
         self._look_at = 0.0
 
     def sweep(self) -> None:
-        """Now and then. Kafka deletes from the beginning of a partition: the first open one keeps all behind it. Raises `Unavailable`."""
+        """Delete each partition up to its first recent or unsettled record, if that is due. Raises `Unavailable`."""
         self._deleter.close_if_idle()
         if time.monotonic() < self._look_at:
             return
@@ -55,5 +59,5 @@ class SettledRecords:
         if not isinstance(one, DeadRecord):
             return False
         key = is_task(record.key, one)
-        is_dead = not key or self._outcome_of(key) in FINAL_FAILURES  # else it ran again, and succeeded
+        is_dead = not key or self._outcome_of(key) in FINAL_FAILURES  # otherwise it ran again and succeeded
         return is_dead and not self._is_settled(key, record.place)

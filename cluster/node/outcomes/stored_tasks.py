@@ -41,7 +41,8 @@ class StoredTasks:
         """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
 
         Args:
-            wanted: For each key, the `after` of the record to look for. An earlier record is returned if there is no other.
+            wanted: For each key, the `after` of the record to look for. An earlier record is returned if there is no
+                other.
             timeout_s: Deadline in seconds.
         """
         deadline = time.monotonic() + min(timeout_s, FIND_S)

@@ -1,6 +1,6 @@
-"""What tasks say of themselves: how far they are while they run, what they wrote when they ended (shell: threads meet here).
+"""Keeps the progress of running tasks and the captured output of finished ones (shell).
 
-The executor's thread writes, calls of applications read. Both are bounded, the oldest go first: this is for people who look, not a store.
+The executor's thread writes and API calls read. Both collections are bounded and drop their oldest entries first.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ OUTPUT_CHARACTERS_MAX = 32 * 1024 * 1024
 
 
 class TaskReports:
-    """`progressed`, `done` and `ended` are called with all that the executor reports; they must not wait."""
+    """`progressed`, `done` and `ended` receive everything that the executor reports, and must not block."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -34,7 +34,7 @@ class TaskReports:
                 self._progress.popitem(last=False)
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
-        """Cheap for the many that told nothing."""
+        """Drop the tasks' progress and keep their output. This takes no lock if there is neither."""
         wordy = [outcome for outcome in outcomes if outcome.output is not None]
         if not wordy and not self._progress:
             return
@@ -46,7 +46,7 @@ class TaskReports:
                 self._keep(outcome.key, outcome.output or "")
 
     def done(self, keys: Sequence[int]) -> None:
-        """These printed nothing."""
+        """Drop the progress of tasks that finished without output."""
         if self._progress:
             with self._lock:
                 for key in keys:

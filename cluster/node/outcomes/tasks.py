@@ -1,4 +1,4 @@
-"""Where tasks are, as one node can say: from the ledger, its own hands, and what the others told of theirs (shell)."""
+"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses (shell)."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ from quorate.consensus import Claim, ClaimState, KeyService, Outcome
 from quorate.executor import encode_value
 
 WAIT_POLL_S = 0.001
-RESULT_LAG_S = 2.0  # how long one call waits for the reader of results, which may be a moment behind the marks
-NOTHING = encode_value(None)  # what a handler that returned None stored
+RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the marks
+NOTHING = encode_value(None)  # the result of a handler that returned None
 IN_HAND_MAX = 100_000
-NEWS_OLD_S = 10.0  # what a node said before that is no word on its tasks any more
+NEWS_OLD_S = 10.0  # older statuses of other nodes are ignored
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 NOT_LOOKED_THROUGH = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
@@ -34,7 +34,7 @@ STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, 
 
 
 class NodeTasks:
-    """`is_stopping`: callers should not wait for this node."""
+    """Answers queries about tasks. Setting `is_stopping` makes `wait` return early."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class NodeTasks:
         return self._with_delays(statuses, deadline)
 
     def _with_delays(self, statuses: list[TaskStatus], deadline: float) -> list[TaskStatus]:
-        """What waits may be delayed, itself or its next attempt: Kafka knows."""
+        """Add the due times of waiting and retrying tasks that are found in the delay tiers."""
         wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
         if not wanted:
             return statuses
@@ -113,7 +113,7 @@ class NodeTasks:
         return asked.knows_all
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
-        """-> and the keys of those that are not executed. A few steps for each of these, none for the others."""
+        """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
         ended, open_keys = self._keys.tally(keys)
         asked, claims = _Asked(self._keys, self._name), self._keys.claims_among(open_keys)
         in_hand = asked.elsewhere.keys() | self._flow.in_hand(IN_HAND_MAX)
@@ -139,7 +139,7 @@ class NodeTasks:
         return claimed_status(waiting, claim, is_open=is_open, node=node, why="").state
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
-        """Those still open."""
+        """Wait until the keys are executed, and return those that still are not."""
         deadline = time.monotonic() + timeout_s
         pause_s = WAIT_POLL_S
         open_keys = list(keys)
@@ -180,7 +180,7 @@ class NodeTasks:
 
 
 class _Asked:
-    """What one call has to look up at most once, and only if one of its keys needs it."""
+    """Caches the lookups of one call, each made only if a key needs it."""
 
     def __init__(self, keys: KeyService, own_name: str) -> None:
         self._keys = keys
@@ -194,7 +194,7 @@ class _Asked:
 
     @cached_property
     def elsewhere(self) -> dict[int, tuple[str, ProgressView | None]]:
-        """What the other nodes said lately that they have in hand."""
+        """The node and progress of each key that another node has recently reported as in flight."""
         found: dict[int, tuple[str, ProgressView | None]] = {}
         for age_s, status in self._keys.peer_status().values():
             if age_s < NEWS_OLD_S:

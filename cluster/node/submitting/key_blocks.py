@@ -1,6 +1,7 @@
-"""Keys for submits without waiting for consensus: blocks drawn ahead of use (shell around `KeyService.reserve_future`).
+"""Reserves blocks of keys in advance, so that submits rarely wait for Raft (shell around `reserve_future`).
 
-The next block is asked for when half of the current one is used. A crash loses the rest of a block; no key is handed out twice.
+The next block is requested when half of the current one is used. A crash loses the rest of a block, but no key is
+issued twice.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class KeyBlocks:
         self._block_keys = BLOCK_KEYS_MIN
 
     def draw(self, count: int, *, timeout_s: float) -> list[int]:
-        """`count` fresh keys. Raises `ConsensusError` when a block is needed and no majority answers in time."""
+        """Return `count` new keys. Raises `ConsensusError` or `TimeoutError` if no block is reserved in time."""
         drawn: list[int] = []
         deadline = time.monotonic() + timeout_s
         if not self._lock.acquire(timeout=timeout_s):
@@ -55,6 +56,6 @@ class KeyBlocks:
                 self._block_keys = min(self._block_keys * 2, BLOCK_KEYS_MAX)
                 return
             except (ConsensusError, TimeoutError):
-                pass  # its keys may be lost: never reused, only skipped
+                pass  # that block's keys may be skipped, but they are never reused
         self._block_keys = min(max(self._block_keys, wanted), BLOCK_KEYS_MAX)
         self._free.append(self._keys.reserve(max(self._block_keys, wanted), timeout_s=timeout_s))

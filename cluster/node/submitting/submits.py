@@ -49,11 +49,14 @@ from quorate.executor.payload import CallShape, call_shape
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0
 _FUNCTION = attrgetter("handler", "module")
-PROMPT_RECORDS_MAX = 16  # a call with so few does not wait for others to travel with
+PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 
 
 class _Decided(NamedTuple):
-    """How tasks of one combination are stored. `header` is for those without tenant or expiry, and empty before the switch."""
+    """How tasks of one combination are stored.
+
+    `header` is for tasks without a tenant or expiry, and is empty before the switch.
+    """
 
     topic: str
     header: bytes
@@ -114,12 +117,12 @@ class Submits:
             return self._admission.backlog(lane)
 
     def taken(self) -> Mapping[str, int]:
-        """How many tasks of each handler this node has stored."""
+        """Return the number of tasks that this node has stored, by handler."""
         with self._lock:
             return self._taken.copy()
 
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
-        """Raises `Unavailable` when keys are needed and no majority answers."""
+        """Store tasks, and return a result for each. Raises `Unavailable` if keys are needed without a quorum."""
         deadline = time.monotonic() + timeout_s
         tasks = self._renamed(tasks)
         decided = self._decide(tasks)
@@ -204,7 +207,7 @@ class Submits:
         return topic, header + encode_envelope(envelope)
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
-        """Raises `Refused` for tasks that no node would take at any time."""
+        """Raise `Refused` if such a task is invalid regardless of the current load."""
         handler = self.new_name(handler)
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, ())
         if refused is not None:
@@ -212,7 +215,7 @@ class Submits:
         guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
 
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
-        """Topic and record of a task that this node stores by itself, or why it is not taken now."""
+        """Return the topic and record of a task that the caller stores itself, or the refusal."""
         [task] = self._renamed([task])
         [decided] = self._decide([task])
         refusal = self._refusal(task, decided, self._is_behind([task], BARRIER_S))
@@ -225,11 +228,11 @@ class Submits:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
     def draw(self, count: int, timeout_s: float) -> list[int]:
-        """Fresh keys. Raises `Unavailable`."""
+        """Return `count` new keys. Raises `Unavailable`."""
         return self._draw(count, timeout_s)
 
     def _record(self, task: NewTask, decided: _Decided, now: float) -> tuple[str, bytes, int]:
-        """Return the topic, the record and the due time (`now` unless delayed), in Unix milliseconds. Raises `RecordError`."""
+        """Return the topic, record and due time (`now` unless delayed) in Unix milliseconds. Raises `RecordError`."""
         due_ms, expires_ms = times_of(task, now)
         header = decided.header
         with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
@@ -245,7 +248,7 @@ class Submits:
     def _store_unique(self, unique: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float) -> None:
         stored = store_bound(self._keys, self._safe_producer, list(unique.values()), timeout_s=timeout_s)
         for (place, asked), one in zip(unique.items(), stored, strict=True):
-            if one.error is not None:  # under the caller's own key: it may ask again, here or elsewhere
+            if one.error is not None:  # report the caller's own key, with which it may retry on any node
                 answers[place] = Submitted(key=asked.key, error=one.error, code="unavailable")
             else:
                 answers[place] = Submitted(key=one.key, was_bound=one.was_bound)
@@ -307,7 +310,7 @@ class Submits:
         return lane_topic(self._prefix, queue.lane, queue.priority), b""
 
     def new_name(self, handler: str) -> str:
-        """Under which its tasks run: another one if no node has it and operators have renamed it."""
+        """Return the handler's new name if it was renamed and no node has the old one, and else its own name."""
         rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
         return handler if rename is None else rename.new
 
@@ -339,7 +342,7 @@ class Submits:
         return refused or refuse_key(task.key, self._keys.high_water(), is_behind=is_behind)
 
     def _is_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
-        """Others may have handed out keys of these that this node has not heard of, and cannot hear of now."""
+        """Return whether a task has a key above the local high-water mark and the replica cannot catch up now."""
         if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._keys.high_water():
             return False
         try:
@@ -362,7 +365,7 @@ class Submits:
             raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 
     def _may_give_keys(self, timeout_s: float) -> float:
-        """-> what is left of the time. Raises `TimeoutError`."""
+        """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""
         deadline = time.monotonic() + timeout_s
         if not self._may_draw(timeout_s):
             raise TimeoutError("a quorum has not yet confirmed that this cluster owns the Kafka topics")

@@ -1,13 +1,12 @@
-"""Records that are stored once for a value: bound by a majority, stored in Kafka, confirmed by a majority (shell).
+"""Deduplicates submits: binds a unique value in the ledger, stores the record in Kafka, and confirms it (shell).
 
-The ledger gives a value to the first key that asks for it. A submit that meets a value bound but not confirmed stores the record again
-under the key that won: its first submitter may have died in between, and a second record of one key is one task. So a death at any point,
-or a change of leader, neither loses what was answered nor makes two tasks of one value.
+The ledger binds a value to the first key that asks for it. A submit that finds the value bound but unconfirmed stores
+the record again under the winning key, because the first submitter may have died and two records with one key are one
+task. A crash or leader change at any point therefore neither loses an acknowledged task nor creates a second one.
+Schedule firings use the same steps, but get their keys from the schedules table (`engine/schedules/`).
 
-Firings of schedules go the same way, where a table of their own gives the keys (`engine/schedules/`).
-
-Such records are acknowledged by all replicas, whatever the cluster's `--acks`: a confirmed value whose record a failover lost would be
-taken for ever, as its key is never executed.
+These records always use `acks=all`, whatever `--acks` is. If a failover lost the record of a confirmed value, its key
+would never be executed, and the value would stay taken forever.
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.values.envelope import encode_key
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
-CONFIRM_S = 2.0  # a confirmation that gets no answer does no harm: the next submit of the value stores the record again
-DEAD_VALUE = "dead:"  # and the dead key: its retry
-UNIQUE_VALUE = "unique:"  # and what a submit gave: so no submit takes a value that the cluster uses itself
+CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
+DEAD_VALUE = "dead:"  # prefix of the value that binds a dead key to its retry
+UNIQUE_VALUE = "unique:"  # prefix of submitted values, so that they cannot collide with internal ones
 
 Answer = TypeVar("Answer")
 
 
 class ToStore(NamedTuple):
-    """`record` goes to `topic` under the key that wins `value`, which is `key` if it is the first to ask."""
+    """A record to store in `topic` under the key that is bound to `value`, which is `key` if the value is free."""
 
     value: str
     key: int
@@ -39,7 +38,14 @@ class ToStore(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """`key`: the winner. `is_again`: stored for a value that was bound before and not confirmed. `error`: not stored, ask again."""
+    """The result for one record.
+
+    Attributes:
+        key: The key that is bound to the value.
+        was_bound: Whether the value was already bound to another key.
+        is_again: Whether that binding was unconfirmed, so the record was stored again.
+        error: Why the record was not stored. The caller should retry.
+    """
 
     key: int
     was_bound: bool = False
@@ -50,11 +56,11 @@ class Stored(NamedTuple):
 def store_bound(
     keys: KeyService, producer: TaskProducer, wanted: Sequence[ToStore], *, timeout_s: float
 ) -> list[Stored]:
-    """An answer for each, in order. `producer` must ask for the acknowledgement of all replicas."""
+    """Bind, store and confirm records, and return their results in order. `producer` must use `acks=all`."""
     deadline = time.monotonic() + timeout_s
     binds = [keys.bind_future(one.value, one.key, one.until_ms, timeout_s=timeout_s) for one in wanted]
     answers: list[Stored] = []
-    unstored: dict[int, ToStore] = {}  # by winning key: one value that stands twice in a call is stored once
+    unstored: dict[int, ToStore] = {}  # by winning key, so that a value repeated within a call is stored once
     for one, future in zip(wanted, binds, strict=True):
         bound = _answer(future, deadline)
         if isinstance(bound, BindAnswer):
@@ -85,8 +91,10 @@ def store_confirmed(
     *,
     timeout_s: float,
 ) -> dict[int, str]:
-    """`records`: key -> topic and record. -> why Kafka did not take some of them; `confirm` is called for the others. Whoever meets an
-    unconfirmed one stores it again."""
+    """Store each key's (topic, record), and call `confirm` for those acknowledged. Return the errors by key.
+
+    A record that stays unconfirmed is stored again by the next caller that finds it.
+    """
     deadline = time.monotonic() + timeout_s
     told = [(topic, encode_key(key), record) for key, (topic, record) in records.items()]
     reasons = producer.produce_many(told, timeout_s=max(0.1, timeout_s))

@@ -1,6 +1,7 @@
-"""Gives the topics the settings and partitions that a node needs, once after its start (shell).
+"""Applies the topic settings and partition counts that a node needs, once after it starts (shell).
 
-It waits for Kafka as long as the node runs: a topic that somebody else made may delete waiting tasks until it is set right.
+It keeps retrying while Kafka is down, because a topic that was created by other means may delete queued tasks until its
+settings are fixed.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ from quorate.cluster.values.legacy_topics import legacy_topics
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.topics import all_topics, history_topic, tasks_topic
 
-HISTORY_S = 30 * 86_400.0  # what is older is deleted, however little there is
+HISTORY_S = 30 * 86_400.0  # older history is deleted even below the size limit
 AGAIN_S = 2.0
 
 _log = logging.getLogger(__name__)
 
 
 def adjust_topics(settings: NodeSettings, count_voters: Callable[[], int], stopping: threading.Event) -> None:
-    """Returns when Kafka has answered or refused, or when the node is `stopping`."""
+    """Adjust the topics, retrying until Kafka answers or refuses, or `stopping` is set."""
     level = logging.WARNING
     while not stopping.is_set():
         try:

@@ -31,7 +31,7 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.loopback import is_loopback
 
-IDENTITY = "cluster:identity"  # the value whose binding holds it
+IDENTITY = "cluster:identity"  # the unique value whose binding stores the identity
 LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes
 OF_ONE_LIFE = (IDENTITY, LOST)
 IDENTITY_BITS = 61
