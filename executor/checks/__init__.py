@@ -42,7 +42,7 @@ _LATE = {"email": "EmailCheck", "http": "HttpCheck"}
 
 
 def __getattr__(name: str) -> Any:
-    """Of a name that is not there yet (PEP 562)."""
+    """Import `email` or `http` on first use (PEP 562)."""
     if name not in _LATE:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     found = globals()[name] = getattr(import_module(f"quorate.executor.checks.{name}_check"), _LATE[name])

@@ -1,8 +1,7 @@
-"""What a check answers: done, not done, or unknown; and the shape of every check.
+"""The `Check` protocol, and validation of a check's answers and settings.
 
-After a crash between the effect of an exactly-once task and its mark the cluster does not know whether the effect happened. The task's
-check asks the world outside: the data base, the folder, the service that the effect went to. UNKNOWN is always a right answer: it costs a
-delay, then an operator. A wrong DONE loses an effect and a wrong NOT_DONE doubles it, so a check that met any trouble says UNKNOWN.
+After a crash between an exactly-once task's effect and its mark, the cluster does not know whether the effect happened.
+The check finds out by querying the target system, such as a database, a directory or a service.
 """
 
 from __future__ import annotations
@@ -55,7 +54,7 @@ class Check(Protocol):
 
 
 def read_answer(said: object) -> CheckResult:
-    """What a check returned, as a result: also True (done), False (not done) and None (unknown). Anything else is unknown, and says so."""
+    """Convert a check's return value to a `CheckResult`. An unsupported value counts as unknown."""
     match said:
         case CheckResult(Answer(), str()):
             return said
@@ -72,7 +71,7 @@ def read_answer(said: object) -> CheckResult:
 
 
 def require_settle(name: str, *, is_fencing: bool, settle_s: float) -> None:
-    """Raises HandlerError unless the two make sense together: what only observes must know how long to wait."""
+    """Raise `HandlerError` if `settle_s` is not a finite, non-negative number, or is 0 for an observing check."""
     if isinstance(settle_s, bool) or not math.isfinite(settle_s) or settle_s < 0:
         raise HandlerError(f"{name}: settle_s is {settle_s!r}; expected a non-negative number of seconds")
     if not is_fencing and settle_s == 0:
@@ -84,6 +83,6 @@ def require_settle(name: str, *, is_fencing: bool, settle_s: float) -> None:
 
 
 def require_timeout(name: str, timeout_s: float) -> None:
-    """Raises HandlerError unless it is a finite time above 0."""
+    """Raise `HandlerError` unless `timeout_s` is finite and positive."""
     if isinstance(timeout_s, bool) or not math.isfinite(timeout_s) or timeout_s <= 0:
         raise HandlerError(f"{name}: timeout_s is {timeout_s!r}; expected a positive number of seconds")

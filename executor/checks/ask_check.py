@@ -1,7 +1,6 @@
-"""Asking a check: whatever happens to it, the answer is a `CheckResult`.
+"""Calls a check and converts its return value or exception to a `CheckResult`.
 
-`ask` is for processes and threads, `ask_async` for an event loop, which no check may hold up: there a check that is no coroutine is called
-on a thread. An exception means UNKNOWN; `TimeLimitExceeded` and `TaskCancelled` are the runner's, and pass.
+An exception counts as unknown. `TimeLimitExceeded` and `TaskCancelled` belong to the runner and propagate.
 """
 
 from __future__ import annotations
@@ -89,7 +88,7 @@ def _clean(result: CheckResult) -> CheckResult:
 
 
 async def _is_coroutine(check: Check) -> bool:
-    """Called on the loop, then, and never waited for in vain on a thread."""
+    """Return whether the check is a coroutine function, which can be called on the event loop without a thread."""
     function: object = type(check).__call__
     if isinstance(check, CallbackCheck):
         function = await asyncio.to_thread(check.load)  # it may import a module

@@ -1,7 +1,4 @@
-"""`checks.async_sql(connect)`: `checks.sql` for coroutines, with psycopg's AsyncConnection, aiosqlite or asyncpg.
-
-The same table, the same row: a handler may be rewritten from one form to the other, and marks of both are understood by both.
-"""
+"""`checks.async_sql`: the asynchronous version of `checks.sql`."""
 
 from __future__ import annotations
 
@@ -72,7 +69,7 @@ class AsyncSqlCheck:
                 yield connection
                 await connection.commit()
             except BaseException:
-                with suppress(Exception):  # what was raised first is what matters
+                with suppress(Exception):  # do not hide the original exception
                     await connection.rollback()
                 raise
 
@@ -109,7 +106,7 @@ class AsyncSqlCheck:
         try:
             await connection.execute(self._text.create)
             await _commit(connection)
-        except Exception:  # perhaps another process made it in the same moment, or we may only use it
+        except Exception:  # another process may have just created it, or we may lack the privilege
             await _rollback(connection)
             await _first_row(connection, self._text.find(0))
             await _rollback(connection)

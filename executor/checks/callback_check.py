@@ -1,9 +1,4 @@
-"""`checks.callback("shop.sms:was_sent")`: a function of the user's own answers.
-
-It has the parameters of the handler, `context` among them if it wants it, and returns True (done), False (not done) or None (unknown); it
-may be a coroutine function. It may also raise: that is unknown. Given by name it is imported when all modules of handlers are, so that a
-check may stand in one that imports them.
-"""
+"""`checks.callback`: a check that calls a user-defined function."""
 
 from __future__ import annotations
 
@@ -16,7 +11,7 @@ from quorate.executor.checks.answer import Check, CheckReturn, require_settle
 from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError, HandlerLoadError
 
-SETTLE_S = 60.0  # for a service that answers at once and shows within a minute what it has accepted
+SETTLE_S = 60.0  # enough for a service that shows an accepted request within a minute
 
 
 class CallbackCheck:
@@ -133,7 +128,7 @@ def as_check(given: object) -> Check:
 
 
 def is_coroutine(check: Check) -> bool:
-    """Asking it takes an event loop, as far as can be told without importing anything."""
+    """Return whether the check needs an event loop, as far as is known without importing it."""
     if isinstance(check, CallbackCheck):
         return check.is_coroutine
     return inspect.iscoroutinefunction(type(check).__call__)

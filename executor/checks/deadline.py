@@ -1,7 +1,7 @@
-"""Ends a conversation with a server at a fixed time, whatever the server does.
+"""An overall time limit for a check's network connections.
 
-The time limit of a socket is one for each read: a server that sends a byte now and then never meets it. Here a timer shuts the
-connection down when the time of the whole question is over; the read then ends at once.
+A socket timeout applies to each read, so a server that sends an occasional byte never triggers it. Here a timer shuts
+the connections down at the deadline, which ends a pending read immediately.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from types import TracebackType
 
 
 class Deadline:
-    """`with Deadline(10) as deadline:`; each connection is given to `watch`. Afterwards `is_over` tells whether it cut them."""
+    """A context manager that shuts down the connections passed to `watch` after `timeout_s`, and sets `is_over`."""
 
     def __init__(self, timeout_s: float) -> None:
         self.is_over = False
@@ -38,7 +38,7 @@ class Deadline:
             self._watched.clear()
 
     def watch(self, connection: socket.socket) -> None:
-        """Kept as a duplicate: TLS gives the same connection another object, and closes the first."""
+        """Watch a duplicate of the socket, because wrapping it in TLS detaches the original object."""
         with self._lock:
             self._watched.append(socket.socket(fileno=os.dup(connection.fileno())))
             if self.is_over:
@@ -51,5 +51,5 @@ class Deadline:
 
     def _shut(self) -> None:
         for each in self._watched:
-            with suppress(OSError):  # the other side may have been faster
+            with suppress(OSError):  # the peer may already have closed it
                 each.shutdown(socket.SHUT_RDWR)

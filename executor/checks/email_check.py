@@ -1,9 +1,4 @@
-"""`checks.email("imap.example.com", ...)`: was the mail with this Message-ID delivered to a mailbox of ours?
-
-The handler gives its mail an id that follows from the key (`stamp`), and sends a copy (Bcc) to a mailbox that is never tidied up, or goes
-through a provider that files what it sent. The check looks the id up by IMAP. Observing: a mail that was accepted may still be on its
-way, so the check is not asked before `settle_s` have passed. Not for services that give mails an id of their own.
-"""
+"""`checks.email`: a check that searches an IMAP mailbox for the task's Message-ID."""
 
 from __future__ import annotations
 
@@ -24,16 +19,16 @@ from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
 from quorate.executor.task import Answer, CheckResult
 
-SETTLE_S = 120.0  # from accepted to visible; a server that is busy or greylists a copy takes minutes
+SETTLE_S = 120.0  # from acceptance to visibility; a busy or greylisting server can take minutes
 TIMEOUT_S = 20.0
-HITS_MAX = 20  # mails with one id that are looked at; more than a few attempts cannot have left
+HITS_MAX = 20  # search results to inspect; a task's attempts send far fewer messages
 _DOMAIN = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?\Z")
 
 
 class Security(Enum):
-    """How the connection to the IMAP server is protected. PLAIN is for a server on this machine.
+    """The encryption of the IMAP connection. `PLAIN` is for a server on the same machine.
 
-    No STARTTLS: RFC 8314 advises against it, as it can be stripped, and servers have had the TLS port for long.
+    STARTTLS is not supported. It can be stripped, and RFC 8314 recommends implicit TLS instead.
     """
 
     TLS = "tls"
@@ -179,7 +174,7 @@ class EmailCheck:
             _require(imap.select(_quoted(self._mailbox), readonly=True))
             found = _require(imap.uid("SEARCH", "HEADER", "Message-ID", _quoted(wanted)))
             uids = (found[0] or b"").decode().split()
-            # A server may search for a part of the text, so what it found is looked at.
+            # The server may match substrings, so compare each result's Message-ID exactly.
             if any(_message_id(imap, uid) == wanted for uid in uids[:HITS_MAX]):
                 return True
             if len(uids) > HITS_MAX:
@@ -200,7 +195,7 @@ def _message_id(imap: imaplib.IMAP4, uid: str) -> str:
 
 
 def _require(answer: tuple[str, list[bytes | None]]) -> list[bytes | None]:
-    """What came with an OK; raises imaplib's error for anything else, which it does itself for "BAD" only."""
+    """Return the data of an OK response, or raise `IMAP4.error`. imaplib itself raises only for BAD."""
     status, data = answer
     if status != "OK":
         raise imaplib.IMAP4.error(f"the server returned {status}: {data!r}")
@@ -212,7 +207,7 @@ def _quoted(text: str) -> str:
 
 
 class _Watched(imaplib.IMAP4):
-    """A connection that the deadline can cut, from the greeting on."""
+    """An IMAP connection that the deadline can shut down, even while it waits for the greeting."""
 
     def __init__(self, host: str, port: int, timeout_s: float, deadline: Deadline) -> None:
         self._deadline = deadline

@@ -1,12 +1,12 @@
-"""`checks.file("/srv/reports/{key}.pdf")`: a file that exists once, and whole, or not at all.
+"""`checks.file`: a fencing check that is based on one file per task.
 
-If the effect *is* a file (`write`, `open`): it is written under another name, flushed to the disk, and given its own name by an exclusive
-link. So it is there or it is not, and of two attempts one is refused, however late it comes.
+`write` and `open` write a temporary file, flush it to disk and hard-link it to its final name. The file is therefore
+complete or absent, and the link fails for a second attempt, however late that arrives.
 
-If the effect is something else that cannot be asked (`once`): a file `NAME.begun` is made before it, exclusively, and renamed to its
-final name after it. Done, or not begun, can be told; begun and not ended cannot, so that is UNKNOWN. This too excludes a late attempt.
+`once` creates `NAME.begun` exclusively before the effect and renames it afterward, which also excludes a late attempt.
+While only that marker exists, the answer is unknown.
 
-Fencing both. The folder must be one that all nodes see, and must exist: a folder that is not there may be a disk that is not mounted.
+The directory is never created here, because a missing directory may be a disk that is not mounted.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ class FileCheck:
             raise AlreadyMarked(f"{final} already exists")
         part = _part(final, context.attempt)
         try:
-            # An attempt number is given out once, so no other attempt writes here.
+            # Attempt numbers are unique, so no other attempt writes to this file.
             with part.open("wb") as file:
                 yield file
                 file.flush()
@@ -154,7 +154,7 @@ class FileCheck:
         try:
             begun.rename(final)
             _sync_folder(final)
-        except FileNotFoundError:  # withdrawn, or removed by hand: still it was done
+        except FileNotFoundError:  # the marker was withdrawn or deleted, but the effect did happen
             self._put(context, final)
 
     def withdraw(self, context: Context) -> None:
@@ -189,7 +189,7 @@ class FileCheck:
         begun = _begun(final)
         try:
             os.stat(final.parent)
-            # First begun, then final: between the two looks it can only move from the one name to the other.
+            # Look for the marker first. In the other order, a rename between the two lookups would hide both.
             is_begun = _exists(begun)
             is_done = _exists(final)
         except OSError as error:
@@ -204,7 +204,7 @@ class FileCheck:
         return CheckResult(Answer.NOT_DONE, f"{final} does not exist")
 
     def _put(self, context: Context, target: Path) -> None:
-        """A mark of this attempt under this name; raises AlreadyMarked if the name is taken."""
+        """Create `target` with this attempt's number in it, or raise `AlreadyMarked` if it exists."""
         part = _part(target, context.attempt)
         try:
             with part.open("w") as file:
@@ -229,14 +229,14 @@ def _part(final: Path, attempt: int) -> Path:
 
 
 def _link(part: Path, final: Path) -> None:
-    """Gives the file its name for good, if no file has it; on the disk when this returns."""
+    """Link `part` to `final` durably, or raise `AlreadyMarked` if another attempt created `final`."""
     try:
         os.link(part, final)
     except FileExistsError:
-        if not _is_same(part, final):  # else the answer to the first try was lost on the way, as NFS can do
+        if not _is_same(part, final):  # on NFS, a retransmitted link can fail although it succeeded
             raise AlreadyMarked(f"{final} already exists: another attempt of this task created it first") from None
     except FileNotFoundError:
-        if final.exists():  # a later attempt has tidied up behind us
+        if final.exists():  # a later attempt has deleted our temporary file
             raise AlreadyMarked(f"{final} already exists: another attempt of this task created it first") from None
         raise
     _sync_folder(final)
@@ -245,12 +245,12 @@ def _link(part: Path, final: Path) -> None:
 def _is_same(part: Path, final: Path) -> bool:
     try:
         return part.samefile(final)
-    except FileNotFoundError:  # in this moment it was renamed, from begun to done
+    except FileNotFoundError:  # the marker has just been renamed to its final name
         return False
 
 
 def _exists(path: Path) -> bool:
-    """Unlike Path.exists, trouble is no "no"."""
+    """Return whether the path exists. Unlike `Path.exists`, raise for any error other than a missing file."""
     try:
         os.lstat(path)
     except FileNotFoundError:
@@ -259,7 +259,7 @@ def _exists(path: Path) -> bool:
 
 
 def _sync_folder(path: Path) -> None:
-    if sys.platform == "win32":  # where a folder cannot be opened; there are no nodes, only tests
+    if sys.platform == "win32":  # Windows cannot open a directory, and runs only tests, not nodes
         return
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -1,9 +1,4 @@
-"""`checks.http("https://api.example.com/charges/{idempotency_key}")`: asks the service that the handler's request went to.
-
-The handler sends its request with `check.headers(context)`, the same key in every attempt; the check asks the status URL: 200 is done, 404
-is not done, everything else is unknown, and so is silence. A service that honours the key carries out one of two requests, however late
-the second comes: fencing. Of one that only shows what it got, say `is_fencing=False` and, with `settle_s`, how long it takes to show.
-"""
+"""`checks.http`: a check that asks an HTTP service whether it has processed the task's idempotency key."""
 
 from __future__ import annotations
 
@@ -24,7 +19,7 @@ from quorate.executor.task import Answer, CheckResult
 
 HEADER = "Idempotency-Key"
 TIMEOUT_S = 10.0
-BODY_BYTES_MAX = 1_000_000  # a status is small; more is not what was asked for
+BODY_BYTES_MAX = 1_000_000  # far more than any status response needs
 _PLACE = "{idempotency_key}"
 
 
@@ -146,7 +141,7 @@ class HttpCheck:
                 if deadline.is_over or isinstance(error, TimeoutError):
                     return self._late()
                 return unknown(f"{self._shown} did not answer", error, secrets)
-            if deadline.is_over:  # what was read may have been cut
+            if deadline.is_over:  # the response may be truncated
                 return self._late()
         return self._judge(status, body)
 
@@ -158,7 +153,7 @@ class HttpCheck:
                 )
             try:
                 answer, why = read_answer(self._read(status, body))
-            except Exception as error:  # a function of the user's
+            except Exception as error:  # `read` is user code
                 return unknown(f"read() failed on status {status} of {self._shown}", error)
             return CheckResult(answer, without_secrets(why or f"{self._shown} answered {status}"))
         answer = Answer.UNKNOWN
@@ -172,7 +167,10 @@ class HttpCheck:
         return CheckResult(Answer.UNKNOWN, f"{self._shown} did not answer within {self._timeout_s:g} s")
 
     def _opener(self, deadline: Deadline) -> urllib.request.OpenerDirector:
-        """Knows proxies, http and https; neither redirects (they would carry credentials elsewhere) nor files, nor errors by status."""
+        """Build an opener for HTTP, HTTPS and proxies that does not raise for error statuses.
+
+        It opens no file URLs and follows no redirects, which would send the credentials elsewhere.
+        """
         opener = urllib.request.OpenerDirector()
         for handler in (urllib.request.ProxyHandler(), urllib.request.UnknownHandler()):
             opener.add_handler(handler)
@@ -181,7 +179,10 @@ class HttpCheck:
 
 
 def _body(response: http.client.HTTPResponse) -> bytes:
-    """Whole, or longer than it may be; raises IncompleteRead for one that was cut, which a read of a limited length does not."""
+    """Read the body, up to one byte past the limit.
+
+    Raises `IncompleteRead` if the body is truncated, which `read` with a size does not do by itself.
+    """
     body = response.read(BODY_BYTES_MAX + 1)
     if response.length and len(body) <= BODY_BYTES_MAX:
         raise http.client.IncompleteRead(body, response.length)
@@ -189,7 +190,7 @@ def _body(response: http.client.HTTPResponse) -> bytes:
 
 
 class _Web(urllib.request.HTTPHandler):
-    """http and https over connections that the deadline can cut."""
+    """Opens HTTP and HTTPS connections that the deadline can shut down."""
 
     def __init__(self, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
         super().__init__()

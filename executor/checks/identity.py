@@ -1,7 +1,7 @@
-"""The name of a task in systems outside of the cluster: scope and key.
+"""The identifier of a task in external systems, made of a scope and the task's key.
 
-Never the attempt: all attempts of a task are one effect. Keys are unique within a cluster only, and start again at 1 in a new one; two
-clusters that write into one data base, folder or service need a scope each, or one takes the other's marks for its own.
+It excludes the attempt number, because all attempts share one effect. Keys are unique only within a cluster, so
+clusters that share a database, directory or service need different scopes.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ import re
 from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
 
-# Safe as it is in SQL text, file names, URLs, headers and message ids, so that nothing needs to be quoted anywhere.
+# These characters need no quoting in SQL, file names, URLs, headers or Message-IDs.
 _SCOPE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._]{0,63}\Z")
 
 
 def require_scope(scope: str) -> str:
-    """Returns it; raises HandlerError for one that is not empty and not made of letters, digits, dots and underscores."""
+    """Return `scope` if it is empty or valid, and raise `HandlerError` otherwise."""
     if scope and not _SCOPE.match(scope):
         raise HandlerError(
             f"scope {scope!r} is invalid; use up to 64 letters, digits, dots and underscores, starting with a "
@@ -26,10 +26,10 @@ def require_scope(scope: str) -> str:
 
 
 def identity(context: Context, scope: str) -> str:
-    """ "shop-42", or "42" without a scope."""
+    """Return an identifier such as `shop-42`, or `42` without a scope."""
     return f"{scope}-{context.key:d}" if scope else f"{context.key:d}"
 
 
 def public_identity(context: Context, scope: str) -> str:
-    """The same for systems that are not ours alone: "quorate-shop-42"."""
+    """Return an identifier such as `quorate-shop-42`, for systems that other applications also use."""
     return f"quorate-{identity(context, scope)}"

@@ -1,15 +1,6 @@
-"""`checks.sql(connect)`: the handler writes its key into a table, in the same transaction as its effect.
+"""`checks.sql`: a fencing check that inserts the task's key in the same transaction as its effect.
 
-Either both are in the data base or neither, so the row answers for the effect. The key is unique in the table: of two attempts, one commits
-and the other is refused together with its effect, however late it comes. So the check excludes late effects by itself: it is fencing.
-
-    paid = checks.sql(lambda: psycopg.connect(DSN))
-
-    def pay(order, context):
-        with paid.transaction(context) as connection:
-            connection.execute("INSERT INTO payments ..")
-
-Any DB-API driver will do; it is the user's own. For coroutines: `checks.async_sql`.
+The row and the effect are committed together or not at all, so the row proves the effect. Any DB-API driver works.
 """
 
 from __future__ import annotations
@@ -83,7 +74,7 @@ class SqlCheck:
                 yield connection
                 connection.commit()
             except BaseException:
-                # A connection that is lost has rolled back; what was raised first is what matters.
+                # A lost connection has already rolled back. Do not hide the original exception.
                 with suppress(Exception):
                     connection.rollback()
                 raise
@@ -104,7 +95,8 @@ class SqlCheck:
         """
         require_transaction(connection)
         if is_sqlite(connection):
-            # One writer: a second connection would wait for this transaction, so the table is made in it, where that is undone with it.
+            # SQLite allows one writer, so a second connection would wait for this transaction. Create the table in this
+            # transaction instead, and do so every time, because a rollback undoes it.
             _execute(connection, self._text.create)
         elif not self._is_prepared:
             self.prepare()
@@ -128,7 +120,7 @@ class SqlCheck:
         try:
             _execute(connection, self._text.create)
             connection.commit()
-        except Exception:  # perhaps another process made it in the same moment, or we may only use it
+        except Exception:  # another process may have just created it, or we may lack the privilege
             connection.rollback()
             _execute(connection, self._text.find(0))
             connection.rollback()
@@ -145,7 +137,7 @@ class SqlCheck:
         Returns:
             Done if the row exists, not done if it does not, and unknown after any database error.
         """
-        try:  # what a driver raises is known to the driver only
+        try:  # each driver has its own exception classes
             with closing(self._connect()) as connection:
                 self._prepare(connection)
                 row = _execute(connection, self._text.find(context.key)).fetchone()
@@ -155,7 +147,7 @@ class SqlCheck:
 
 
 def read_row(row: Any, text: SqlText) -> CheckResult:
-    """The answer of what `find` gave."""
+    """Convert the result of the `SqlText.find` query to an answer."""
     if row is None:
         return CheckResult(Answer.NOT_DONE, f"no row in {text.table}")
     return CheckResult(Answer.DONE, f"written to {text.table} by attempt {row[0]}")

@@ -1,7 +1,8 @@
-"""The SQL of `checks.sql`, and what must be known of a connection without knowing its driver.
+"""The SQL statements of `checks.sql`, and driver-independent inspection of connections.
 
-Every value in a statement is an integer, a checked scope or a checked table name, so no placeholders are needed, whose form differs
-from driver to driver. Drivers are told apart only where it matters: SQLite has one writer, and what commits by itself marks nothing.
+Every value in a statement is an integer, a validated scope or a validated table name. The statements therefore need no
+placeholders, whose syntax differs between drivers. The driver matters only for detecting autocommit and SQLite, which
+allows a single writer.
 """
 
 from __future__ import annotations
@@ -42,23 +43,23 @@ class SqlText:
         return f"SELECT attempt FROM {self.table} WHERE scope = '{self.scope}' AND task_key = {key:d}"
 
     def twice(self, context: Context) -> str:
-        """For people: why the handler must not go on."""
+        """Return the message for `AlreadyMarked`."""
         return f"key {context.key} is already in {self.table}: another attempt of this task committed first"
 
 
 def is_duplicate(error: BaseException) -> bool:
-    """The row is there already. PEP 249 has a class for it, asyncpg another; each driver has its own of that name."""
+    """Return whether the error reports a duplicate row. Each driver has its own classes, so match them by name."""
     names = {each.__name__ for each in type(error).__mro__}
     return bool(names & {"IntegrityError", "UniqueViolationError"})
 
 
 def is_sqlite(connection: Any) -> bool:
-    """Also of a class of the user's own that is derived from the driver's."""
+    """Return whether the connection's class, or one of its base classes, comes from an SQLite driver."""
     return any("sqlite" in each.__module__ for each in type(connection).__mro__)
 
 
 def require_transaction(connection: Any) -> None:
-    """Raises HandlerError for a connection that commits each statement by itself: there the mark would stand without the effect."""
+    """Raise `HandlerError` in autocommit mode, where the key would be committed without the effect."""
     if commits_itself(connection):
         raise HandlerError(
             "mark() must run in the handler's transaction, but this connection is in autocommit mode; turn "
@@ -67,7 +68,7 @@ def require_transaction(connection: Any) -> None:
 
 
 def commits_itself(connection: Any) -> bool:
-    """No transaction is open, and none begins with the next statement."""
+    """Return whether no transaction is open and the next statement would not start one."""
     asyncpg_says = getattr(connection, "is_in_transaction", None)
     if callable(asyncpg_says):
         return not asyncpg_says()
@@ -77,4 +78,4 @@ def commits_itself(connection: Any) -> bool:
     if getattr(connection, "autocommit", False) is not True:
         return False
     status = getattr(getattr(connection, "info", None), "transaction_status", 0)
-    return int(status) == 0  # psycopg's IDLE: no transaction was begun by hand either
+    return int(status) == 0  # psycopg's IDLE: no explicit transaction is open either

@@ -1,6 +1,6 @@
-"""Trouble met by a check, as an answer: always UNKNOWN, with a sentence in which no password is left.
+"""Converts an error in a check to an unknown answer, with credentials removed from the reason.
 
-What a check says is stored, shown and logged by every node, and errors of drivers and servers like to repeat what they were given.
+Nodes store, display and log the reason, and the error messages of drivers and servers often repeat their input.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from urllib.parse import quote, quote_plus
 from quorate.executor.task import Answer, CheckResult
 
 WHY_CHARS_MAX = 300
-_READ_CHARS_MAX = 4_000  # of an endless error; the patterns below are not run over more
+_READ_CHARS_MAX = 4_000  # bounds the text that the patterns below are run on
 _HIDDEN = "***"
 _USER_INFO = re.compile(r"(?<=://)[^/\s]+(?=@)")
 _NAMED = re.compile(
@@ -22,7 +22,7 @@ _NAMED = re.compile(
 
 
 def without_secrets(text: str, secrets: Iterable[str] = ()) -> str:
-    """`text` without these secrets, without user:password@ in URLs, without the values of what is named like a secret; and not long."""
+    """Mask `secrets`, credentials in URLs and the values of secret-like names, and truncate the text."""
     for secret in sorted({each for each in secrets if each}, key=len, reverse=True):
         for form in (secret, quote(secret, safe=""), quote_plus(secret)):
             text = text.replace(form, _HIDDEN)
@@ -31,5 +31,5 @@ def without_secrets(text: str, secrets: Iterable[str] = ()) -> str:
 
 
 def unknown(what: str, error: BaseException, secrets: Iterable[str] = ()) -> CheckResult:
-    """UNKNOWN because of `error`, met while doing `what`."""
+    """Return an unknown answer whose reason is `what` followed by the error, with credentials masked."""
     return CheckResult(Answer.UNKNOWN, without_secrets(f"{what}: {type(error).__name__}: {error}", secrets))
