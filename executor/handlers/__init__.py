@@ -1,1 +1,1 @@
-"""Declarations of handlers, and the sources that they come from."""
+"""Handler declarations, and the sources from which handlers are loaded."""

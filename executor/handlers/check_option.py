@@ -1,7 +1,6 @@
-"""What was written at `@handler(check=..)`, as a check and as the terms that the node is told.
+"""Converts the check options of `@handler` to a `Check` and the `CheckTerms` that are reported to the node.
 
-`checks` is imported only here and only when a check is declared: it brings clients for mail and HTTP, which most programs that import
-the executor have no use for.
+The `checks` package is imported only when a check is declared, because most programs do not need it.
 """
 
 from __future__ import annotations
@@ -22,7 +21,10 @@ if TYPE_CHECKING:
 def read_check(
     name: str, given: CheckGiven | None, *, when: str, timeout_s: float, settle_s: float | None
 ) -> tuple[Check | None, CheckTerms | None]:
-    """The check of handler `name`; `settle_s` None: as the check itself says. Raises HandlerError for what makes no sense."""
+    """Return the check of handler `name` and its settings. Raises `HandlerError` for invalid options.
+
+    If `settle_s` is `None`, the check's own value applies.
+    """
     parsed = parse_check_when(name, when)
     if given is None:
         if settle_s is not None or parsed is not CheckWhen.RECOVERY:
@@ -46,8 +48,10 @@ def read_check(
 
 
 def load_check(name: str, check: Check) -> None:
-    """Imports the check of handler `name` if it was given by name: it is first asked after a crash, which is too late to find a typing
-    error. To be called when all modules are loaded, as it may stand in one that imports the handlers. Raises HandlerLoadError."""
+    """Import a check that was given by name, so that a typo is found at startup. Raises `HandlerLoadError`.
+
+    Call this after all handler modules are loaded, because the check's module may import them.
+    """
     from quorate.executor.checks.callback_check import CallbackCheck
 
     if isinstance(check, CallbackCheck):

@@ -1,4 +1,4 @@
-"""What a handler says about itself. The node knows handlers only by these values, told by its workers."""
+"""The declaration of a handler. Workers report declarations to the node, which never loads the code."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ class Handler:
 
 
 def parse_lane(name: str, lane: str) -> Lane:
-    """The lane of this text; raises HandlerError that lists the lanes."""
+    """Parse the lane of handler `name`, or raise a `HandlerError` that lists the valid lanes."""
     try:
         return Lane(lane)
     except ValueError:

@@ -1,4 +1,4 @@
-"""Which functions of this process are handlers, so that a function can be submitted in the place of its name."""
+"""Maps functions to their handler names, so that a caller can submit a function instead of a name."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 
 class DeclaredFunction(NamedTuple):
-    """`parameters`: as `parameters.py` writes them."""
+    """A function that is declared as a handler. `parameters` has the format of `parameters.py`."""
 
     function: Callable[..., Any]
     name: str
@@ -15,7 +15,7 @@ class DeclaredFunction(NamedTuple):
     module: str
 
 
-_declared: dict[int, DeclaredFunction] = {}  # by id of the function, as some cannot be hashed; it is kept, so its id is
+_declared: dict[int, DeclaredFunction] = {}  # by id, as some callables are unhashable; each entry keeps its id alive
 
 
 def note_function(function: Callable[..., Any], name: str, parameters: str | None, module: str = "") -> None:
@@ -23,7 +23,7 @@ def note_function(function: Callable[..., Any], name: str, parameters: str | Non
 
 
 def declared_function(function: Any) -> DeclaredFunction | None:
-    """Of this function, or of one that it wraps."""
+    """Return the declaration of `function`, or of a function that it wraps."""
     while function is not None:
         found = _declared.get(id(function))
         if found is not None:

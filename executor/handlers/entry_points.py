@@ -1,9 +1,9 @@
-"""Entry points `quorate.handlers` of installed packages: found by reading their metadata, without importing anything.
+"""Finds the `quorate.handlers` entry points of installed packages, without importing them.
 
     [project.entry-points."quorate.handlers"]
     thumbs = "thumbs.handlers"
 
-Only those that are asked for by name become sources: what is installed is not thereby allowed to run.
+Only entry points that are requested by name become sources, so installing a package does not allow it to run.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from quorate.executor.errors import HandlerLoadError
 from quorate.executor.handlers.source import Source
 
 GROUP = "quorate.handlers"
-ENTRY_POINT = "entry-points/"  # before the name of a source
+ENTRY_POINT = "entry-points/"  # prefix of an entry point's source name
 
 
 def entry_points(names: Sequence[str]) -> list[Source]:
-    """A source for each name. Raises HandlerLoadError that lists what is installed."""
+    """Return a source for each name, or raise a `HandlerLoadError` that lists the available entry points."""
     found = {point.name: point for point in metadata.entry_points(group=GROUP)}
     for name in names:
         if name not in found:

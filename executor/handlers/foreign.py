@@ -1,8 +1,8 @@
-"""Handlers whose code is not Python's: what a worker must know to call, interrupt and judge them.
+"""The interface through which a worker calls and interrupts foreign handlers, which are not written in Python.
 
-Their function takes the encoded arguments and what there is to tell of the task, and returns the encoded result (`Encoded`) or None. What
-they raise comes as a `ForeignError`. An exception of Python cannot be raised in them: they are told to stop in their own way, and what
-they raise after that is taken for the interrupt.
+A foreign function takes the encoded arguments and a `ForeignTask`. It returns an `Encoded` result or `None`, and
+reports a failure as `ForeignError`. Python exceptions cannot be raised inside it, so each language has its own way to
+interrupt it. A `ForeignError` after an interrupt is attributed to that interrupt.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.executor.payload import Encoded
 
 
 class ForeignTask(Protocol):
-    """A task as a foreign handler gets it. `fields`: those of `executor.Task`. `trace`: as `Context.trace`."""
+    """A task as passed to a foreign handler. `fields` are those of `executor.Task`; `trace` is `Context.trace`."""
 
     @property
     def fields(self) -> Sequence[Any]: ...
@@ -31,15 +31,18 @@ ForeignFunction = Callable[[bytes, ForeignTask], Encoded | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForeignCalls:
-    """`interrupt`: tells what runs on the thread of this ident to stop; from any thread, without waiting. `check`: takes what the
-    function takes, returns answer and reason; None: there is none."""
+    """The functions that interrupt a foreign handler and call its check.
+
+    `interrupt` asks the handler on the thread with the given ident to stop. Any thread may call it, and it does not
+    block. `check`, if there is one, takes the same arguments as the handler and returns the encoded answer and reason.
+    """
 
     interrupt: Callable[[int], None]
     check: ForeignFunction | None = None
 
 
 class ForeignError(Exception):
-    """What a foreign handler raised. `classes`: names of its type and of what that is made of; `trace`: where it was raised."""
+    """A foreign handler's error. `classes` names its type and base types, and `trace` is its stack trace."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""What is promised of a handler's tasks, and what is known of the check that an exactly-once handler needs.
+"""Delivery guarantees, and the settings of the check that an exactly-once handler needs.
 
-The check itself is the user's code and stays in the worker. The node knows when to ask it, for how long, and that the executor asks it as
-a handler of its own, named after the one that it belongs to: so its cost is learnt apart, and it runs where its own nature puts it.
+The check is user code and stays in the worker. The node knows only when to call it and its time limit. The executor
+runs it as a separate handler, named `check of NAME`, so that it is measured and scheduled independently.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from enum import StrEnum
 from quorate.executor.errors import HandlerError
 from quorate.executor.fields import from_fields, to_fields
 
-CHECK_TIMEOUT_S = 30.0  # a data base that is being restarted answers within that, or is asked again
+CHECK_TIMEOUT_S = 30.0  # enough for a database restart; after a timeout, the check is called again
 CHECK_OF = "check of "
 
 
@@ -85,17 +85,17 @@ class CheckTerms:
 
 
 def check_name(handler: str) -> str:
-    """Under which the executor asks the check of this handler."""
+    """Return the handler name under which the executor runs the check of `handler`."""
     return CHECK_OF + handler
 
 
 def checked_handler(name: str) -> str | None:
-    """The handler whose check has this name; None: it is no check's."""
+    """Return the handler whose check is called `name`, or `None` if `name` is not the name of a check."""
     return name.removeprefix(CHECK_OF) if name.startswith(CHECK_OF) else None
 
 
 def parse_guarantee(name: str, guarantee: str | None) -> Guarantee | None:
-    """The guarantee of this text; raises HandlerError that lists them."""
+    """Parse the guarantee of handler `name`, or raise a `HandlerError` that lists the valid guarantees."""
     try:
         return None if guarantee is None else Guarantee(guarantee)
     except ValueError:
@@ -104,7 +104,7 @@ def parse_guarantee(name: str, guarantee: str | None) -> Guarantee | None:
 
 
 def parse_check_when(name: str, when: str) -> CheckWhen:
-    """Raises HandlerError that lists the two."""
+    """Parse the `check_when` option of handler `name`, or raise `HandlerError`."""
     try:
         return CheckWhen(when)
     except ValueError:
@@ -115,7 +115,7 @@ def parse_check_when(name: str, when: str) -> CheckWhen:
 
 
 def require_check(name: str, guarantee: Guarantee | None, *, has_check: bool) -> None:
-    """Raises HandlerError unless handler `name` has a check just where one is asked."""
+    """Raise `HandlerError` if an exactly-once handler has no check, or an at-most-once handler has one."""
     if guarantee is Guarantee.EXACTLY_ONCE and not has_check:
         raise HandlerError(
             f"handler {name!r}: guarantee 'exactly-once' needs a check that reports, after a crash, whether the "
@@ -131,6 +131,6 @@ def require_check(name: str, guarantee: Guarantee | None, *, has_check: bool) ->
 
 
 def require_check_timeout(name: str, timeout_s: float) -> None:
-    """Raises HandlerError unless it is a finite time above 0."""
+    """Raise `HandlerError` unless `timeout_s` is finite and positive."""
     if isinstance(timeout_s, bool) or not (math.isfinite(timeout_s) and timeout_s > 0):
         raise HandlerError(f"handler {name!r}: check_timeout_s is {timeout_s!r}; expected a positive number of seconds")

@@ -1,13 +1,4 @@
-"""`@on_worker_start` and `@on_worker_stop`: what a worker process does once, before its first and after its last task.
-
-For what is dear to make and can be shared by tasks: a connection, a model in memory. A start hook that fails keeps the worker from
-taking tasks, and its reason is shown; a stop hook that fails is reported and the others still run. A worker that is killed runs no stop
-hook, so nothing may depend on one for correctness.
-
-`@on_failure` hears of each run that failed, in a worker process, in a thread of its own: for an error tracker.
-
-`on_modules_loaded` is for libraries whose handlers are declared late, when all modules are there.
-"""
+"""Hooks that run in a worker process: when it starts, when it stops, and after a failed run."""
 
 from __future__ import annotations
 
@@ -29,7 +20,10 @@ _stop: dict[str, Callable[[], Any]] = {}
 
 
 def on_modules_loaded(function: H, /) -> H:
-    """Runs `function()` in every worker process after its modules were imported, before anybody looks which handlers they declared."""
+    """Register a function that each worker calls after importing its modules and before collecting their handlers.
+
+    This is for libraries that can declare their handlers only when all modules are loaded.
+    """
     _add(_after_modules, "on_modules_loaded", function)
     return function
 
@@ -96,22 +90,22 @@ def on_failure(function: F, /) -> F:
 
 
 def load_hooks() -> Sequence[Callable[[], Any]]:
-    """In the order in which they run."""
+    """Return the `on_modules_loaded` hooks in order of declaration."""
     return tuple(_after_modules.values())
 
 
 def failure_hooks() -> Sequence[Callable[[Failure], Any]]:
-    """In the order of their declaration."""
+    """Return the `on_failure` hooks in order of declaration."""
     return tuple(_failure.values())
 
 
 def start_hooks() -> Sequence[Callable[[], Any]]:
-    """In the order in which they run."""
+    """Return the `on_worker_start` hooks in order of declaration."""
     return tuple(_start.values())
 
 
 def stop_hooks() -> Sequence[Callable[[], Any]]:
-    """In the order in which they run."""
+    """Return the `on_worker_stop` hooks in reverse order of declaration."""
     return tuple(reversed(_stop.values()))
 
 

@@ -1,7 +1,7 @@
-"""Requests to one place over HTTP/1.1, from an event loop: a connection for each that runs at the same time, kept for the next (shell).
+"""An asyncio HTTP/1.1 client for one host, with a pool of keep-alive connections.
 
-httptools reads the answers. A request whose caller is cancelled takes its connection with it, as what still comes there answers
-no other request.
+Each concurrent request has its own connection, and httptools parses the responses. Cancelling a request closes its
+connection, so that a late response cannot be mistaken for that of another request.
 """
 
 from __future__ import annotations
@@ -16,16 +16,20 @@ import httptools
 
 
 class NoHttpAnswer(Exception):
-    """The text says what came instead."""
+    """No valid HTTP response was received."""
 
 
 class _HungUp(NoHttpAnswer):
-    """Before a word of an answer."""
+    """The server closed the connection before sending a status and headers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpAnswer:
-    """`headers` by name in small letters; the last of one name counts. `body`: cut off somewhere beyond the bound if it is longer."""
+    """An HTTP response.
+
+    Header names are lowercase, and the last value of a repeated header wins. An oversized `body` is truncated somewhere
+    after the size limit.
+    """
 
     status: int
     headers: Mapping[str, str]
@@ -33,20 +37,23 @@ class HttpAnswer:
 
 
 class Connections:
-    """To `host` and `port`, all from one event loop. `tls` None: in the clear."""
+    """A connection pool for one host and port, used from one event loop. Without `tls`, it is unencrypted."""
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, *, body_bytes_max: int) -> None:
         self._host, self._port, self._tls = host, port, tls
         self._body_bytes_max = body_bytes_max
-        # As many as ever asked at once, until the other side closes them.
+        # Idle connections. The pool grows to the peak number of concurrent requests.
         self._resting: list[_Connection] = []
 
     async def ask(self, request: bytes) -> HttpAnswer:
-        """Sends the whole request, which must bear being sent twice. Raises OSError if it cannot connect, and NoHttpAnswer."""
+        """Send a complete request, which must be safe to send twice, and return the response.
+
+        Raises `OSError` if the connection fails, and `NoHttpAnswer` if there is no valid response.
+        """
         while self._resting:
             connection = self._resting.pop()
             if connection.is_open:
-                # The server may have closed it a moment ago, which shows only now.
+                # The server may have just closed this idle connection. If so, retry on a new one.
                 with contextlib.suppress(_HungUp):
                     return await self._ask(connection, request)
                 break
@@ -62,7 +69,7 @@ class Connections:
         return answer
 
     def close(self) -> None:
-        """Those that rest."""
+        """Close the idle connections."""
         while self._resting:
             self._resting.pop().close()
 
@@ -100,14 +107,14 @@ class _Connection(asyncio.Protocol):
     def close(self) -> None:
         self._transport.abort()
 
-    # What the transport says.
+    # Transport callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        if self._waiting is None:  # nothing was asked
+        if self._waiting is None:  # no request is pending
             self._transport.abort()
             return
         try:
@@ -123,10 +130,10 @@ class _Connection(asyncio.Protocol):
         else:
             self._fail(_HungUp("the server closed the connection" if error is None else str(error)))
 
-    # What the parser says.
+    # Parser callbacks.
 
     def on_message_begin(self) -> None:
-        # One request, two answers: who would get the second?
+        # A second response to one request must not be delivered to the next request.
         if self._waiting is None or self._waiting.done():
             self._transport.abort()
 
@@ -144,7 +151,7 @@ class _Connection(asyncio.Protocol):
             self._transport.abort()
 
     def on_message_complete(self) -> None:
-        if self._status < 200:  # an answer will come, it says
+        if self._status < 200:  # an informational response; the final one follows
             self._begin()
             return
         self._answer()
@@ -152,7 +159,7 @@ class _Connection(asyncio.Protocol):
             self._transport.close()
 
     def _begin(self) -> None:
-        """Nothing of an answer has come."""
+        """Reset the state for a new response."""
         self._status, self._headers, self._body = 0, {}, bytearray()
         self._ends_with_connection = False
 

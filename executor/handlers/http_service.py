@@ -1,28 +1,27 @@
-"""An HTTP service as a handler: `--http charge=https://pay.example.com/charges`. For services that exist and will not change.
+"""Runs an existing HTTP service as a handler: `--http charge=https://pay.example.com/charges`.
 
-Each task is one POST with a JSON body. Named arguments are the members of an object, a single positional one is the body itself, several
-make an array. The answer's body is the task's result.
+Each task is one POST request with a JSON body. Keyword arguments are sent as an object, a single positional argument as
+the body itself, and several as an array. The response body is the task's result.
 
-| header | |
+| Header | Value |
 |---|---|
-| `Idempotency-Key` | the task's, the same in all attempts; `checks.http` asks for the same one |
-| `Quorate-Attempt` | rises with each attempt |
-| `Quorate-Time-Left` | seconds after which the answer is not waited for any more |
-| `traceparent` | of the trace in which the task was submitted, if it was in one |
+| `Idempotency-Key` | The same in every attempt of a task, and the same that `checks.http` uses |
+| `Quorate-Attempt` | The attempt number |
+| `Quorate-Time-Left` | Seconds until the request times out |
+| `traceparent` | The trace in which the task was submitted, if any |
 
-| status | the task |
+| Status | Outcome |
 |---|---|
-| 2xx | is done |
-| 409, 425, 429, 503 with `Retry-After` | runs again after that time |
-| 408, 409, 425, 429, 5xx, no answer | runs again, as after any failure |
-| all others | has failed for good: the same request will not be liked better |
+| 2xx | Done |
+| 409, 425, 429, 503 with `Retry-After` | Retried after that time |
+| 408, 409, 425, 429, 5xx, no response | Retried with the usual backoff |
+| Any other | Failed permanently |
 
-When the task is cancelled or its time is over, the connection is closed. The service may go on: it gets the same key again.
+If the task is cancelled or times out, the connection is closed. The service may keep working, and a retry sends it the
+same idempotency key.
 
-Options of the handler stand behind a `#`, of which a service is told nothing: `https://..#timeout_s=600&max_running=4`.
-
-Credentials stand in the environment of the node: QUORATE_HTTP_AUTHORIZATION_CHARGE is the `Authorization` header for the service named
-"charge".
+Handler options follow a `#` and are not sent to the service: `https://...#timeout_s=600&max_running=4`. Credentials
+come from the node's environment: `QUORATE_HTTP_AUTHORIZATION_CHARGE` is the `Authorization` header for `charge`.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.retries import AFTER_MAX_S, Retry
 
 TIMEOUT_S = 60.0
-TEXT_CHARS_MAX = 300  # of an answer, in an error
+TEXT_CHARS_MAX = 300  # of a response body that is quoted in an error message
 BODY_BYTES_MAX = PAYLOAD_BYTES_MAX
 _ASKS_FOR_PATIENCE = frozenset({409, 425, 429, 503})
 _PASSES = frozenset({408, 409, 425, 429})
@@ -60,15 +59,15 @@ _SETTING = "QUORATE_HTTP_AUTHORIZATION_"
 
 
 class ServiceFailed(Exception):
-    """The service did not do it this time, or it is not known whether it did."""
+    """The request failed or its outcome is unknown. It can be retried."""
 
 
 class ServiceRefused(Exception):
-    """The service will never do it: the request is wrong, or too much came back."""
+    """The request failed permanently, because it is invalid or its response is too large."""
 
 
 def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
-    """A handler for each "name=url". Raises HandlerLoadError."""
+    """Return a handler for each `NAME=URL` string. Raises `HandlerLoadError`."""
     found: dict[str, RegisteredHandler] = {}
     for part in parts:
         name, _, place = part.partition("=")
@@ -84,14 +83,14 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
             authorization = os.environ.get(_SETTING + re.sub(r"\W", "_", name).upper())
             service = HttpService(name, url, authorization, timeout_s=declaration.timeout_s or TIMEOUT_S)
         except HandlerError as error:
-            # Not the URL: there may be a password in it, or a key.
+            # The message omits the URL, which may contain a password or an API key.
             raise HandlerLoadError(f"HTTP service {name!r}: {error}") from None
         found[name] = RegisteredHandler(declaration=declaration, function=service, signature=None, wants_context=True)
     return found
 
 
 def _read_options(text: str) -> dict[str, Any]:
-    """Raises HandlerError for what is no option."""
+    """Parse the options that follow the `#`. Raises `HandlerError` for an unknown or invalid option."""
     found: dict[str, Any] = {}
     for name, value in parse_qsl(text, keep_blank_values=True):
         if name not in _OPTIONS:
@@ -104,7 +103,7 @@ def _read_options(text: str) -> dict[str, Any]:
 
 
 class HttpService:
-    """Called with the arguments of a task, by many at once."""
+    """The handler function for one service. Many tasks can call it concurrently."""
 
     def __init__(self, name: str, url: str, authorization: str | None = None, *, timeout_s: float = TIMEOUT_S) -> None:
         parts = urlsplit(url)
@@ -172,7 +171,7 @@ class HttpService:
 
 
 def seconds_of(retry_after: str, now_s: float) -> float | None:
-    """From the header, which has seconds or a date; `now_s` is Unix time. None: it says nothing."""
+    """Convert a `Retry-After` header to seconds, or return `None` if it is invalid. `now_s` is Unix time."""
     text = retry_after.strip()
     if text.isdecimal():
         return min(float(text), AFTER_MAX_S)

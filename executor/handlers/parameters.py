@@ -1,9 +1,9 @@
-"""What a handler can be called with: its signature as text, which workers tell their node, so that a wrong call is refused when it is
-submitted (pure).
+"""Encodes a handler's signature as text, so that the node can reject a call with wrong arguments at submit time.
 
     def mail(context, to, /, subject="", *, copy, **more)  ->  "to, /, subject=, *, copy, **more"
 
-Types and defaults stay where the function is. Of a function that another one wraps, the outer signature counts, as that is what is called.
+The text omits types and default values. For a wrapped function, it describes the wrapper, which is the function that is
+actually called.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
-TEXT_CHARS_MAX = 2000  # longer ones are not told, and every call is taken for a fitting one
-REMEMBERED_CHARS_MAX = 500  # of all names of a call: most calls are made again and again
+TEXT_CHARS_MAX = 2000  # a longer signature is not reported, so every call is accepted
+REMEMBERED_CHARS_MAX = 500  # verdicts are cached for calls whose keyword names total at most this length
 _MARKS: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
 _KINDS = {mark: kind for kind, mark in _MARKS.items()}
 
 
 def parameters_of(function: Callable[..., Any]) -> str | None:
-    """Without the context, which the executor gives. None: it cannot be known what the function takes."""
-    if hasattr(function, "__signature__"):  # says what somebody wishes, not what is called
+    """Return the function's signature as text, without `context`, or `None` if it is unknown or too long."""
+    if hasattr(function, "__signature__"):  # an overridden signature may differ from the real one
         return None
     try:
         signature = inspect.signature(function, follow_wrapped=False)
@@ -32,7 +32,10 @@ def parameters_of(function: Callable[..., Any]) -> str | None:
 
 
 def misfit(parameters: str | None, positional: int, names: Sequence[str]) -> str | None:
-    """Why a function with these `parameters` cannot be called with so many positional arguments and these named ones; None: it can."""
+    """Return why a call does not match `parameters`, or `None` if it matches or the signature is unknown.
+
+    `positional` is the number of positional arguments, and `names` are the keyword arguments.
+    """
     if sum(map(len, names)) > REMEMBERED_CHARS_MAX:
         return _misfit(parameters, positional, tuple(names))
     return _known_misfit(parameters, positional, tuple(names))
@@ -53,7 +56,7 @@ _known_misfit = lru_cache(maxsize=4096)(_misfit)
 
 
 def takes_by_name(parameters: str | None, name: str) -> bool:
-    """It has a parameter of this name; one that swallows all names does not count."""
+    """Return whether `name` is an explicit keyword parameter (not `**kwargs`), or the signature is unknown."""
     signature = None if parameters is None else _signature(parameters)
     return signature is None or (
         name in signature.parameters
@@ -76,7 +79,7 @@ def _text(parameters: Iterable[inspect.Parameter]) -> str:
 
 @lru_cache(maxsize=4096)
 def _signature(text: str) -> inspect.Signature | None:
-    """None: a later version wrote it, or it is damaged."""
+    """Parse a signature, or return `None` if the text is damaged or in the format of a later version."""
     kind: Any = inspect.Parameter.POSITIONAL_OR_KEYWORD
     parameters: list[inspect.Parameter] = []
     try:

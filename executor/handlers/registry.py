@@ -21,16 +21,20 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.check_option import CheckGiven
 
 F = TypeVar("F", bound=Callable[..., Any])
-RETRY = Retry()  # of a handler that says nothing; why: executor/retries.py
+RETRY = Retry()  # the default policy; executor/retries.py explains its values
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredHandler:
-    """A declaration with its function; `wants_context`: the function has a parameter named `context`.
+    """A handler's declaration together with its code.
 
-    `signature` None: it cannot be known, as of some functions written in C. `is_declared` False: a function that was submitted as it is,
-    whose caller may fill `context` with something else. `check`: of an exactly-once handler, as it is called. `foreign`: the function is
-    not Python's, and is called as `ForeignCalls` says.
+    Attributes:
+        signature: `None` if it is unknown, as for some functions written in C.
+        wants_context: Whether the function has a parameter named `context`.
+        is_declared: `False` for a function that was submitted without `@handler`. Its caller may pass its own value
+            for `context`.
+        check: The handler's check, if it has one.
+        foreign: Set if the handler is not written in Python.
     """
 
     declaration: Handler
@@ -46,7 +50,7 @@ _registered: dict[str, RegisteredHandler] = {}
 
 
 def registered() -> Mapping[str, RegisteredHandler]:
-    """Every handler declared in this process, by name."""
+    """Return the handlers declared in this process, by name."""
     return _registered
 
 
@@ -186,5 +190,5 @@ def handler(
 
 
 def qualified_name(function: Callable[..., Any]) -> str:
-    """Where a function is defined, for people; the same after its module was loaded again."""
+    """Return the function's module and qualified name, which stay the same when the module is reloaded."""
     return f"{getattr(function, '__module__', '?')}.{getattr(function, '__qualname__', '?')}"

@@ -1,21 +1,21 @@
-"""Where handlers come from: a *source* is what a runner loads when it starts, and all that it can run.
+"""Sources of handlers. A *source* is the code that a runner loads at startup, and the only code that it can run.
 
-One executor may have many: Python modules, a plugin of a certain version, a jar, a C library. The rules are the same for each:
+An executor can have many sources, such as Python modules, a version of a plugin, a jar or a C library.
 
-- Only runners load it. The node and the fork server know sources by this value, and handlers by what a runner declares in its hello
-  (`Handler.source` then says where they came from). Nothing foreign is ever imported where it could hurt others.
-- Each source has runners of its own; a task is never sent to a runner of another. So a JVM lives only where jars run, and two plugins may
-  need two versions of one library.
-- A source never changes. New code is a new source of the same name with another `version`.
-- A source that cannot be loaded is told with its reason, and costs the others nothing.
+- Only runners load a source, so user code cannot harm the node or the fork server. Those know only the `Source` value,
+  and the node learns of its handlers from a runner's hello.
+- Each source has its own runners. A JVM therefore runs only where jars do, and two plugins can use different versions
+  of a library.
+- A source is immutable. New code is a new source with the same name and a different `version`.
+- A source that fails to load is reported with the reason, and does not affect the others.
 
-A new kind is a name in `Kind` and a case in `worker_process/loading.py`: a function that takes the source, in a fresh worker process, and
-answers with its handlers (`RegisteredHandler`: a declaration, and a function that is called with the task's arguments and, if it wants it,
-the context). It raises HandlerLoadError for people. What it imports it imports there, so that only runners that need a library pay for it.
-Time-outs, measurements, output, leases and retries come with the runner. `form` is for kinds whose code wants one kind of runner.
+To add a kind of source, add a member to `Kind` and a case to `worker_process/loading.py`. The loader runs in a fresh
+worker process, and returns `RegisteredHandler` objects or raises `HandlerLoadError`. Import its libraries in that case,
+so that other runners do not pay for them. The runner provides timeouts, measurements, output capture, leases and
+retries. Set `form` if the code needs a particular type of runner.
 
-A remote source is the exception: it is not loaded here, its runners come by themselves (`Scheduler.arrived`) and go when they like. All
-that have the same handlers are runners of one source, so its name and version have to say what they are.
+A remote source is not loaded here. Its runners connect (`Scheduler.arrived`) and disconnect by themselves. Remote
+workers with the same handlers share a source, so its name and version must identify those handlers.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from quorate.executor.errors import FrameError
 from quorate.executor.fields import from_fields, to_fields
 from quorate.executor.task import Form
 
-# Option of a PYTHON source, as often as one likes: where its modules are looked for before the node's own
+# A repeatable option of a Python source: a directory that is searched for modules before the node's own path.
 PATH = "path"
 
 
@@ -112,11 +112,11 @@ class Source:
             raise FrameError(f"invalid description of a handler source: {fields!r:.500}") from None
 
 
-PLAIN = Source(name="modules")  # Python and no module at all: for functions that are submitted
+PLAIN = Source(name="modules")  # a Python source without modules, for submitted functions
 
 
 def of_modules(modules: tuple[str, ...]) -> Source:
-    """Python modules by name, as they are found on the path of the node."""
+    """Create a source for Python modules that are importable on the node's path."""
     return replace(PLAIN, parts=modules)
 
 
