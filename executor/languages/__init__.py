@@ -1,1 +1,1 @@
-"""Handlers in other languages, loaded into a worker process: Java by a JVM in it, C by its library."""
+"""Loads handlers in other languages into a worker process: Java through an embedded JVM, and C as a shared library."""

@@ -1,4 +1,4 @@
-"""`python -m quorate.executor.languages` prints the folder with quorate.jar and quorate.h, which handlers in Java and C are built with."""
+"""Prints the directory that contains `quorate.jar` and `quorate.h`, for building Java and C handlers."""
 
 from pathlib import Path
 

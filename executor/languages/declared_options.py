@@ -1,4 +1,4 @@
-"""What a handler in another language says about itself, as the declaration that the node knows handlers by. A core."""
+"""Converts the options of a Java or C handler to a `Handler` declaration."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.guarantee import CHECK_TIMEOUT_S, CheckTerms, parse_check_when, parse_guarantee
 from quorate.executor.retries import Retry
 
-SETTLE_S = 60.0  # as of a check in Python that says nothing
+SETTLE_S = 60.0  # the same default as for `checks.callback`
 
 
 def read_options(options: Mapping[str, object]) -> Handler:
-    """Options by name; those that are missing have the same meaning as in `@handler`. Raises HandlerError for what makes no sense.
+    """Build a declaration, using the defaults of `@handler` for missing options. Raises `HandlerError`.
 
-    A check is told by `has_check`, and by `is_fencing`, `settle_s`, `check_timeout_s` and `check_when`.
+    `has_check` declares a check, and `is_fencing`, `settle_s`, `check_timeout_s` and `check_when` configure it.
     """
     name = _text(options, "name") or ""
     lane, guarantee = _text(options, "lane"), _text(options, "guarantee")

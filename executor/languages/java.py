@@ -1,9 +1,10 @@
-"""Java handlers: a JVM within the runner process, started after its fork, and each jar behind a class loader of its own (shell).
+"""Runs Java handlers in a JVM inside the worker process. The JVM starts after the fork.
 
-JPype makes the calls; arguments and results cross as the bytes that they travel as, so that nothing is converted twice. A thread of the
-runner is a thread of Java too: its clocks count what Java computes, and while it does, other threads of Python run.
+Each jar has its own class loader. JPype makes the calls, and arguments and results are passed in encoded form to avoid
+a second conversion. Java code runs on the calling Python thread, so that thread's CPU clock includes it. It releases
+the GIL while it runs.
 
-No exception of Python reaches code in the JVM. A task that is to stop is interrupted there, as Java's threads are.
+Python exceptions cannot be raised inside the JVM, so a task is stopped with a Java thread interrupt.
 """
 
 from __future__ import annotations
@@ -25,19 +26,19 @@ from quorate.executor.languages.find_java import find_java, jvm_library
 from quorate.executor.payload import Encoded, decode_value
 
 API_JAR = Path(__file__).parent / "quorate.jar"
-HEAP = "-Xmx256m"  # of each JVM, if the options name no other
+HEAP = "-Xmx256m"  # per JVM, unless the options set -Xmx
 OPTIONS = (
-    "-Xrs",  # signals are the runner's
-    "-XX:+ErrorFileToStderr",  # what is to be said of a crash stands where the node's other words stand, and in no file
+    "-Xrs",  # the runner handles signals
+    "-XX:+ErrorFileToStderr",  # crash reports go to the node's log instead of a file
     "-XX:-CreateCoredumpOnCrash",
 )
-RESULT, PRINTED, FAILED = range(3)  # first byte of what a run says, see Seat.java
+RESULT, PRINTED, FAILED = range(3)  # the first byte of a run's response; see Seat.java
 
 
 def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, RegisteredHandler]:
-    """The handlers in these jars. `options`: of the JVM, as on the command line of `java`. Raises HandlerLoadError.
+    """Start the JVM with the command-line `options` and return the handlers in the jars. Raises `HandlerLoadError`.
 
-    A process has one JVM, so this is called once in it.
+    A process can have only one JVM, so call this only once.
     """
     jpype = _start(options)
     threads = JavaThreads(jpype)
@@ -85,14 +86,14 @@ def _start(options: Sequence[str]) -> Any:
     except (HandlerError, OSError, RuntimeError, ValueError) as error:
         raise HandlerLoadError(f"the JVM cannot be started: {error}") from error
     jpype.config.onexit = False
-    # Runs shutdown hooks, waits for no thread.
+    # `Runtime.exit` runs the shutdown hooks without waiting for other threads.
     atexit.register(jpype.JClass("java.lang.Runtime").getRuntime().exit, 0)
     jpype.JClass("io.quorate.runner.Output").install()
     return jpype
 
 
 def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
-    """Each handler of the jar, with how it is called."""
+    """Return the declaration of each handler in the jar, with the Java object that calls it."""
     if not Path(path).is_file():
         raise HandlerLoadError(f"the jar {path} does not exist")
     try:
@@ -108,8 +109,10 @@ def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
 
 
 class JavaThread:
-    """One thread that runs Java handlers. `call`, `stop`: methods of its object in Java. `run`: number of the latest run; `task`: of that
-    run."""
+    """The state of one thread that runs Java handlers.
+
+    `call` and `stop` are methods of its Java `Seat`. `run` is the number of the latest run, and `task` is its task.
+    """
 
     __slots__ = ("call", "run", "stop", "task")
 
@@ -120,7 +123,7 @@ class JavaThread:
 
 
 class JavaThreads:
-    """One for each thread that has run a Java handler, by the thread's ident. Java calls `progress`."""
+    """Keeps a `JavaThread` for each thread that has run a Java handler. Java calls back into `progress`."""
 
     def __init__(self, jpype: Any) -> None:
         self._mine = threading.local()
@@ -129,14 +132,14 @@ class JavaThreads:
         self._reports = jpype.JProxy("io.quorate.runner.Seat$Reports", inst=self)
 
     def calling(self, call: Any, *, is_check: bool) -> ForeignFunction:
-        """The function that calls this handler, or its check."""
+        """Return a function that calls the handler, or its check if `is_check` is set."""
         mine, attach = self._mine, self._attach
 
         def run(arguments: bytes, task: ForeignTask) -> Encoded | None:
             thread: JavaThread = getattr(mine, "thread", None) or attach()
             thread.task = task
             thread.run = number = thread.run + 1
-            if task.is_cancelled():  # before there was a run to interrupt
+            if task.is_cancelled():  # the interrupt arrived before this run had a number
                 raise ForeignError("the task was interrupted before the handler started")
             fields = task.fields
             answer = thread.call(call, number, arguments, fields[1], fields[2], fields[5], is_check, task.trace)
@@ -145,13 +148,13 @@ class JavaThreads:
         return run
 
     def interrupt(self, ident: int) -> None:
-        """Late or early, it interrupts the run that this thread is at and no other."""
+        """Interrupt the thread's current run. The run number keeps the interrupt from reaching any other run."""
         thread = self._by_ident.get(ident)
         if thread is not None:
             thread.stop(thread.run)
 
     def progress(self, ident: int, run: int, done: float, total: float, note: object) -> None:
-        """The handler of this run reports how far it is."""
+        """Forward a progress report from Java, unless its run is no longer the thread's latest."""
         thread = self._by_ident[int(ident)]
         if thread.task is not None and thread.run == int(run):
             thread.task.progress(float(done), None if math.isnan(total) else float(total), str(note))
@@ -164,7 +167,7 @@ class JavaThreads:
 
 
 def _result(answer: bytes) -> Encoded | None:
-    """What `Seat.run` in Java returned. Raises ForeignError for a failure."""
+    """Decode the response of Java's `Seat.run`. Raises `ForeignError` if the handler failed."""
     if answer[0] == RESULT:
         return Encoded(answer[1:])
     values = decode_value(answer[1:])

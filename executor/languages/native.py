@@ -1,7 +1,7 @@
-"""Handlers in a shared library with C functions, opened by cffi in the runner process (shell). `quorate.h` beside this file says how.
+"""Runs C handlers from a shared library, which cffi loads into the worker process. `quorate.h` defines the ABI.
 
-Calls are made by the main thread, one at a time, and let go of the interpreter, so that the side thread still works.
-A crash in there is the end of the process, and costs one attempt of the task that ran.
+The main thread makes one call at a time and releases the GIL, so the side thread keeps running. A crash in the library
+ends the process and uses one attempt of the running task.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.executor.task import Answer
 
 HEADER = Path(__file__).parent / "quorate.h"
 ABI = 2
-ABI_LEAST = 1  # its context ends before `trace`
+ABI_LEAST = 1  # in version 1, the context struct ends before `trace`
 DONE, FAILED, NEVER, LATER = range(4)
 ANSWERS = (Answer.UNKNOWN, Answer.DONE, Answer.NOT_DONE)
 MESSAGE_BYTES_MAX = 10_000
@@ -30,7 +30,7 @@ _FLAGS = ("has_check", "is_fencing")
 
 
 def load_libraries(paths: Sequence[str]) -> Mapping[str, RegisteredHandler]:
-    """The handlers in these libraries. Raises HandlerLoadError."""
+    """Load the libraries and return their handlers. Raises `HandlerLoadError`."""
     try:
         from cffi import FFI
     except ImportError:
@@ -52,12 +52,12 @@ def load_libraries(paths: Sequence[str]) -> Mapping[str, RegisteredHandler]:
 
 
 class Library:
-    """One of them. All its calls share one context, as there is one at a time."""
+    """A loaded library. Its calls never overlap, so they share one context struct."""
 
     def __init__(self, ffi: Any, path: str) -> None:
         self._ffi, self._path = ffi, path
         try:
-            # With a slash the linker takes it for a file, and looks nowhere else.
+            # Given a path with a slash, the dynamic linker does not search other directories.
             self._library = ffi.dlopen(str(Path(path).absolute()), ffi.RTLD_NOW | ffi.RTLD_LOCAL)
             abi, self._run, self._free = (
                 self._library.quorate_abi,
@@ -71,7 +71,7 @@ class Library:
                 f"{path} was built with version {abi} of quorate.h, but this node uses version {ABI}; rebuild the library"
             )
         self._context = ffi.new("quorate_context *")
-        self._task: ForeignTask | None = None  # at hand
+        self._task: ForeignTask | None = None  # the current task
         self._callbacks = (
             ffi.callback("void(double, double, char *)", self._progress),
             ffi.callback("void(char *)", self._log),
@@ -84,7 +84,7 @@ class Library:
         self._out_size = ffi.new("size_t *")
 
     def handlers(self) -> list[Handler]:
-        """What it declares. Raises HandlerLoadError."""
+        """Return the library's handler declarations. Raises `HandlerLoadError`."""
         declared: list[Handler] = []
         rows = self._library.quorate_handlers
         while rows[len(declared)].name != self._ffi.NULL:
@@ -108,7 +108,7 @@ class Library:
         return options
 
     def registered(self, declaration: Handler) -> RegisteredHandler:
-        """The handler, ready to be called."""
+        """Bind a declaration to the library's functions."""
         name = declaration.name.encode()
         check = None
         if declaration.check is not None:
@@ -163,14 +163,14 @@ class Library:
         if task.trace != self._trace:
             self._trace = task.trace
             context.trace = self._trace_text = self._ffi.new("char[]", self._trace.encode())
-        if task.is_cancelled():  # before there was a flag to be seen
+        if task.is_cancelled():  # the interrupt arrived before the flag was reset above
             raise ForeignError("the task was interrupted before the handler started")
 
     def _interrupt(self, ident: int) -> None:
         self._context.is_cancelled = 1
 
     def _end(self, status: int) -> Encoded:
-        """What it left in `out`, as result or failure."""
+        """Free the output buffer and return its contents as the result, or raise them as a `ForeignError`."""
         given = b""
         if self._out[0] != self._ffi.NULL:
             given = self._ffi.buffer(self._out[0], self._out_size[0])[:]
