@@ -1,1 +1,1 @@
-"""A directory of plugins: what may be loaded of it, copies that do not change, and the thread that watches it."""
+"""Plugins: trust checks, a store of immutable copies, and the thread that watches the plugin directory."""

@@ -1,8 +1,8 @@
-"""Keeps sources in step with a directory of plugins (shell).
+"""Loads and unloads sources as the files in the plugin directory change.
 
-Each second the thread `plugins` looks at names, sizes and times of the files there. What has changed, and then rested for a second, is
-taken into the store and loaded; what is gone is unloaded. Looking is cheap, and unlike messages of the kernel it also sees what arrives
-over a network file system. A plugin that is refused is told once, with the reason, and looked at again when it changes.
+The `plugins` thread scans file names, sizes and change times every second. A plugin that has changed and then stayed
+the same for one scan is copied to the store and loaded. A deleted plugin is unloaded. Polling is cheap and, unlike
+inotify, works on network file systems. A refused plugin is logged once and tried again when it changes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.executor.plugins.plugin_store import PLUGIN, PluginStore, name_of
 from quorate.executor.plugins.trust import check_owner, signed_copy
 
 LOOK_S = 1.0
-WHEELS = "wheels"  # in the directory: for machines without a network
+WHEELS = "wheels"  # subdirectory with dependencies for machines without network access
 KINDS = (".py", ".zip", ".whl")
 
 log = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PluginFiles:
-    """A plugin as it looks from outside: `files` are path, size and time of the last change of each."""
+    """A snapshot of a plugin's files. `files` holds the path, size and change time of each."""
 
     path: Path
     files: tuple[tuple[str, int, int], ...]
@@ -40,9 +40,12 @@ class PluginFiles:
 
 
 class PluginDirectory:
-    """`key`: an Ed25519 public key; then only signed plugins are loaded. `refused`: name of a plugin -> why. Of two files with the same
-    plugin the newer one counts. `load`, `unload`: as `Executor` has them. `failed(error)` is called when the
-    thread has died."""
+    """Watches a plugin directory. If two files provide the same plugin, the newer one is used.
+
+    `load` and `unload` are the methods of `Executor`. `failed` is called with the error if the thread dies. If `key`,
+    an Ed25519 public key, is given, only signed plugins are loaded. `refused` maps plugin names to the reason for
+    refusal.
+    """
 
     def __init__(
         self,
@@ -57,15 +60,15 @@ class PluginDirectory:
         self.refused: dict[str, str] = {}
         self._directory, self._key = directory.resolve(), key
         self._load, self._unload, self._failed = load, unload, failed
-        # What lies in the directory is not signed, so with a key nothing is installed from there.
+        # The wheels in the directory are not signed, so they are not installed if signatures are required.
         self._store = PluginStore(store, *([] if key is not None else [self._directory / WHEELS]))
-        self._taken: dict[str, PluginFiles] = {}  # or refused
-        self._before: dict[str, PluginFiles] = {}  # at the last look
+        self._taken: dict[str, PluginFiles] = {}  # the version last loaded or refused
+        self._before: dict[str, PluginFiles] = {}  # the result of the last scan
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="plugins", daemon=True)
 
     def load_all(self) -> None:
-        """What is there now: before the executor starts, so that it is up with them. Raises PluginRefused if there is no such directory."""
+        """Load the current plugins before the executor starts. Raises `PluginRefused` if the directory is missing."""
         if not self._directory.is_dir():
             raise PluginRefused(
                 f"the plugin directory {self._directory} does not exist; create it, or remove the setting"
@@ -87,7 +90,7 @@ class PluginDirectory:
             while not self._stopping.wait(LOOK_S):
                 try:
                     self._follow()
-                # A file that went while it was looked at, perhaps; the next look tells.
+                # A file may have been deleted during the scan. The next scan tries again.
                 except OSError as error:
                     log.warning("cannot scan the plugin directory %s: %s", self._directory, error)
         except ExecutorStopped:
@@ -132,7 +135,7 @@ class PluginDirectory:
 
 
 def _found(path: Path) -> PluginFiles:
-    """Without what Python writes beside the modules that it imports."""
+    """Take a snapshot of a plugin's files, ignoring `__pycache__`."""
     files = [path, *(each for each in path.rglob("*") if "__pycache__" not in str(each))]
     stats = [(str(each), each.lstat()) for each in sorted(files)]
     return PluginFiles(path=path, files=tuple((each, stat.st_size, stat.st_ctime_ns) for each, stat in stats))

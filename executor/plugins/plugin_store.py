@@ -1,11 +1,12 @@
-"""Copies of plugins that never change: a source is loaded from its copy, so a version stays what it is (shell).
+"""Stores immutable copies of plugins, so that the code of a loaded version never changes.
 
-    <store>/thumbs-3f2a91c04b7e/code        the package, the module, or what was in the zip or wheel
-                               /packages    what it needs, if it says so: put there by pip
-           /wheels                          all that pip ever fetched: the next environment needs no network
+    <store>/thumbs-3f2a91c04b7e/code        the package, the module, or the contents of the zip file or wheel
+                               /packages    its dependencies, installed by pip
+           /wheels                          every wheel that pip has fetched, so later installs need no network
 
-The version is a hash of the contents. What a plugin needs it says in `requirements.txt` (in the package or beside it in the zip), or in the
-metadata of the wheel. Its own packages go before those of the node, but for what a runner itself has loaded already (msgpack).
+The version is a hash of the contents. A plugin lists its dependencies in `requirements.txt` (in the package, or beside
+it in the zip file) or in the wheel's metadata. They take precedence over the node's packages, except for those that the
+runner has already imported, such as msgpack.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ from quorate.executor.errors import PluginRefused
 from quorate.executor.handlers.source import PATH, Source
 
 REQUIREMENTS = "requirements.txt"
-PLUGIN = "plugins/"  # before the name of a source
+PLUGIN = "plugins/"  # prefix of a plugin's source name
 ENTRY_POINTS = "quorate.handlers"
 VERSION_CHARACTERS = 12
-# Of a plugin: the one that is loaded, the one before it, and what may still run of older ones.
+# Per plugin: the loaded version, the previous one, and older ones whose tasks may still be running.
 VERSIONS_KEPT = 4
 PIP_S_MAX = 600.0
 UNPACKED_BYTES_MAX = 2 << 30
@@ -38,19 +39,19 @@ PIP_LINES_SHOWN = 5
 
 
 def name_of(path: Path) -> str:
-    """The plugin's name: that of the package or module, without a version behind it."""
+    """Return the plugin's name, which is the file or directory name without extension and version."""
     return (path.name if path.is_dir() else path.stem).split("-")[0]
 
 
 class PluginStore:
-    """In `folder`. `wheels`: folders of further wheels, for machines without a network."""
+    """The store in `folder`. `wheels` are extra directories of wheels, for machines without network access."""
 
     def __init__(self, folder: Path, *wheels: Path) -> None:
         self._folder = folder
         self._wheels = (folder / "wheels", *wheels)
 
     def take(self, plugin: Path) -> Source:
-        """The plugin as it is now, as a source. Raises PluginRefused."""
+        """Copy the plugin into the store and return a source for the copy. Raises `PluginRefused`."""
         name = name_of(plugin)
         if not name.isidentifier():
             raise PluginRefused(f"{plugin.name!r} is not a valid plugin name; use a valid Python module name")
@@ -81,7 +82,7 @@ class PluginStore:
             shutil.rmtree(path, ignore_errors=True)
 
     def _install(self, plugin: Path, name: str, home: Path) -> None:
-        """The packages that it needs, if any."""
+        """Install the plugin's dependencies, if it has any."""
         code = home / "code"
         listed = [path for path in (code / REQUIREMENTS, code / name / REQUIREMENTS) if path.exists()]
         needed = [f"--requirement={path}" for path in listed] + _required(code)
@@ -121,7 +122,7 @@ def _digest(folder: Path) -> str:
 
 
 def _modules(code: Path, name: str) -> tuple[str, ...]:
-    """What is imported of it: what a wheel names as its entry points, else the package or module of its name."""
+    """Return the modules to import: a wheel's entry points, or else the package or module called `name`."""
     points = ConfigParser(delimiters=("=",))
     points.optionxform = str  # type: ignore[assignment,method-assign]
     points.read(code.glob("*.dist-info/entry_points.txt"))
@@ -133,7 +134,7 @@ def _modules(code: Path, name: str) -> tuple[str, ...]:
 
 
 def _required(code: Path) -> list[str]:
-    """Of a wheel; without what belongs to an extra, and without Quorate itself, which is there."""
+    """Return a wheel's requirements, except for extras and Quorate itself."""
     return [
         requirement
         for metadata in code.glob("*.dist-info/METADATA")
@@ -143,7 +144,7 @@ def _required(code: Path) -> list[str]:
 
 
 def _pip(*arguments: str) -> str | None:
-    """None: it worked. Else the last lines that it said."""
+    """Run pip. Return `None` on success, and otherwise a description of the error."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input", *arguments, "--quiet"]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=PIP_S_MAX, check=False)

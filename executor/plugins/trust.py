@@ -1,8 +1,8 @@
-"""Whether the files of a plugin may be loaded: which users could have written them, and whether they are signed (shell).
+"""Verifies the ownership, permissions and signature of a plugin before it is loaded.
 
-Code that others can change runs with the rights of the node, so a plugin is refused when a part of it belongs to another user than the
-node's or root, or when a part of it, or a folder above it up to the plugin directory, may be written by all users. A link could lead out
-of there.
+A plugin runs with the node's privileges, so other users must not be able to change it. The plugin directory and every
+file of the plugin must belong to the node's user or to root, and must not be world-writable. Symbolic links are refused
+because they could point elsewhere.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SIGNATURE = ".sig"
 
 
 def check_owner(plugin: Path, directory: Path) -> None:
-    """Raises PluginRefused that names the file and what to do."""
+    """Raise `PluginRefused` if another user could have changed the plugin or its directory."""
     for path in (directory, *_below(plugin)):
         found = path.lstat()
         if stat.S_ISLNK(found.st_mode):
@@ -40,10 +40,11 @@ def _below(path: Path) -> Iterator[Path]:
 
 
 def signed_copy(plugin: Path, key: Path, folder: Path) -> Path:
-    """What was signed, in a folder of the node's own: the file itself may be another one a moment later.
+    """Verify the plugin's signature and return a copy of the verified bytes in `folder`. Raises `PluginRefused`.
 
-    `key`: an Ed25519 public key as PEM. The signature of the file's bytes stands beside it, 64 bytes in NAME.sig, as
-    `openssl pkeyutl -sign -rawin` makes them. Raises PluginRefused."""
+    The copy is needed because the original could be replaced after verification. `key` is an Ed25519 public key in PEM
+    format. The 64-byte signature is read from `NAME.sig`, as written by `openssl pkeyutl -sign -rawin`.
+    """
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
