@@ -1,2 +1,4 @@
-"""Remote workers as a node sees them: the gRPC server that they connect to, and each of them as a runner. `executor/rpc/workers.proto` is
-the contract."""
+"""The node's side of remote workers: the gRPC server, and a runner for each worker.
+
+`executor/rpc/workers.proto` defines the protocol.
+"""

@@ -1,7 +1,6 @@
-"""What a node and its remote workers show each other: certificates of the cluster's authority, or a token (shell).
+"""Authentication between a node and its remote workers, with TLS certificates or a token.
 
-Both sides have the authority's certificate: the worker checks the node by it, and the node the worker, unless there is a token, which then
-says which workers may join. Without certificates everything is readable on its way, so it stays on this machine unless `insecure` is set.
+Without certificates, traffic is unencrypted, so the node listens only on loopback unless `insecure` is set.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Where remote workers connect: a gRPC server in front of an executor (shell).
+"""The gRPC server to which remote workers connect.
 
-Each worker has one call with two threads. One writes what the owner thread has put into its `WorkerStream`. The other hands what the worker
-sends to the owner thread, and waits when that does not keep up, so that gRPC slows the worker down. Nothing is decided in here.
+Each worker has one streaming call, served by two threads. One writes the messages that the executor's owner thread has
+put into the `WorkerStream`. The other passes the worker's messages to the owner thread, and blocks if that thread falls
+behind, so that gRPC applies backpressure. This module only carries messages.
 """
 
 from __future__ import annotations
@@ -23,19 +24,19 @@ from quorate.executor.remote_workers.remote_workers import OwnerThreadPortal
 from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.remote_workers.worker_stream import WorkerStream
 
-WORKERS_MAX = 200  # streams of one node: two threads each
+WORKERS_MAX = 200  # streams per node, with two threads each
 HELLO_S = 10.0
-WAITING_MAX = 32  # messages of a worker that wait for the owner thread
+WAITING_MAX = 32  # messages per worker that can be queued for the owner thread
 STOP_S = 2.0
 
 _log = logging.getLogger(__name__)
 
 
 class WorkerListener:
-    """Serves at `address` ("host:port") from `start` to `stop`. `insecure`: without certificates even beyond this machine."""
+    """Listens on `address` (`host:port`). `insecure` allows a non-loopback address without TLS."""
 
     def __init__(self, portal: OwnerThreadPortal, address: str, access: Access, *, insecure: bool = False) -> None:
-        """Raises ExecutorError when others in the network could join, or read along."""
+        """Raise `ExecutorError` if the address is not loopback and there is neither TLS nor `insecure`."""
         credentials = access.server()
         if credentials is None and not is_loopback(address) and not insecure:
             raise ExecutorError(
@@ -56,7 +57,7 @@ class WorkerListener:
         workers_pb2_grpc.add_WorkersServicer_to_server(_Servicer(portal, access), self._server)  # type: ignore[no-untyped-call]
 
     def start(self) -> int:
-        """The port, also if 0 was asked for. Raises ExecutorError when the address cannot be bound."""
+        """Start the server and return the bound port. Raises `ExecutorError` if the address cannot be bound."""
         try:
             if self._credentials is None:
                 port = self._server.add_insecure_port(self._address)
@@ -74,7 +75,7 @@ class WorkerListener:
         return int(port)
 
     def stop(self, grace_s: float = STOP_S) -> None:
-        """Accepts no more workers; streams that are open may go on for the grace."""
+        """Stop accepting workers, and cancel the streams that are still open after `grace_s`."""
         self._server.stop(grace_s).wait(grace_s + 1.0)
         self._threads.shutdown(wait=False, cancel_futures=True)
 
@@ -118,7 +119,7 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
         self._end(stream)
 
     def _end(self, stream: WorkerStream) -> None:
-        """The owner thread closes the stream, after the worker's last message: closed here, that would be ignored."""
+        """Let the owner thread close the stream. Closing it here would drop the worker's queued messages."""
         try:
             self._portal.stream_ended(stream)
         except ExecutorError:
@@ -126,7 +127,7 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
 
 
 def _read_hello(messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> pb.WorkerHello:
-    """The first message. A worker that sends nothing for a while, or something else, is refused."""
+    """Read the hello. Reject a worker that sends another message first, or nothing within `HELLO_S`."""
     timer = threading.Timer(HELLO_S, context.cancel)
     timer.daemon = True
     timer.start()

@@ -1,7 +1,7 @@
-"""The node's side of one remote worker, in the place of a worker process (shell).
+"""The runner that represents one remote worker on the node.
 
-Used by the owner thread only; nothing here waits. It outlives its streams: `remote_session.py` decides what counts. What the worker sends
-comes out as the messages that a worker process would have sent, so that the rest of the executor need not know the difference.
+Only the owner thread uses it, and nothing here blocks. It survives reconnections; `remote_session.py` tracks the state.
+The worker's messages are converted to those of a local worker process, so the rest of the executor treats both alike.
 """
 
 from __future__ import annotations
@@ -25,15 +25,18 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.verdicts import KillReason, verdicts_on
 from quorate.executor.task import Form, Status, Task
 
-FAREWELL_S = 2.0  # for a drained worker to learn that all it sent was received, and to hang up itself
+FAREWELL_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
 
 _number = itemgetter(0)
 
 
 class RemoteRunner(Runner):
-    """`token`: a worker that knows it can come back as this one. `received`: what it sent and was not passed on yet."""
+    """A remote worker, which can resume its session by presenting `token`.
 
-    form = Form.THREADS  # many at once, and none can be killed
+    `received` holds its converted messages until they are passed to the supervisor.
+    """
+
+    form = Form.THREADS  # runs many tasks concurrently, and cannot kill one
 
     def __init__(
         self,
@@ -57,7 +60,7 @@ class RemoteRunner(Runner):
                 self._handlers[check.name] = check
         self._stream = stream
         self._lease = (0, 0.0)
-        self._beat = (0, now)  # the last heartbeat, and when it came
+        self._beat = (0, now)  # the number and arrival time of the last heartbeat
         self._cancelled: set[int] = set()
         self._recalled: set[int] = set()
 
@@ -65,12 +68,12 @@ class RemoteRunner(Runner):
     def is_alive(self) -> bool:
         return self.session.state is not SessionState.GONE
 
-    # What the executor tells it.
+    # Commands from the executor.
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
         limits_s = timeouts_s(tasks, self._handlers)
         self.session.sent(first, limits_s)
-        # Reckoned anew each time, as wall clocks are set.
+        # Computed for each batch, because the wall clock can be adjusted.
         beat_came_s = time.time() - (time.monotonic() - self._beat[1])
         self._put(partial(run_message, first, tasks, limits_s, beat_came_s))
 
@@ -83,20 +86,20 @@ class RemoteRunner(Runner):
         self._put(lambda: pb.ToWorker(recall=pb.TaskNumbers(numbers=numbers)))
 
     def drain(self, now: float) -> None:
-        """It finishes what it has, and comes again as another."""
+        """Ask the worker to finish its tasks and disconnect. If it reconnects afterward, it is a new runner."""
         if self.draining_s is None:
             self.draining_s = now
             self._put(lambda: pb.ToWorker(drain=pb.Drain()))
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Another lease is told at once, another time with the answer to its next heartbeat."""
+        """Record the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
         is_new = self._lease[0] != lease
         self._lease = lease, until_s
         if is_new:
             self._tell_lease()
 
     def kill(self, why: KillReason) -> None:
-        """Because of one task, the node waits for that one no longer. Else it waits no longer for the worker."""
+        """Give up on the task that `why` names, or on the whole worker if it names no task."""
         if why.number is not None:
             self._give_up(why.number, why.status, why.why)
         elif self.killed is None:
@@ -113,13 +116,13 @@ class RemoteRunner(Runner):
             error = f"{why}; {self.name} was asked to stop the task, but may still be running it"
             self.received.append(["abandoned", [[number, status.value, None, error, None, None, None, None]]])
 
-    # What is seen of it.
+    # The worker's state.
 
     def running(self) -> list[tuple[int, float]]:
         return self.session.running(time.monotonic())
 
     def look(self, now: float) -> None:
-        """As time goes by, it falls silent, or stays away for too long."""
+        """Give up on overdue tasks, and detect a worker that is stuck, drained, silent or gone."""
         before = self.session.state
         for number in self.session.overdue(now):
             self._give_up(number, Status.TIMED_OUT, f"the task ran {GIVE_UP_S:g} s past its timeout")
@@ -133,7 +136,7 @@ class RemoteRunner(Runner):
             self._stream.close("the worker sent no message for too long")
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
-        """How far it came is not known: whatever it had may have begun."""
+        """Treat every unanswered task as started, because the worker's progress is unknown."""
         numbers = list(unanswered)
         return verdicts_on(numbers, begun=0, running=numbers, killed=self.killed)
 
@@ -144,10 +147,10 @@ class RemoteRunner(Runner):
     def close(self) -> None:
         self.end()
 
-    # What it sends.
+    # Messages from the worker.
 
     def came_back(self, numbers: Iterable[int], stream: WorkerStream, now: float) -> None:
-        """On another stream. It is told again what it may have missed."""
+        """Resume the session on a new stream, and resend any cancellations and drain request."""
         self._stream.close("the worker has reconnected on another stream")
         self._stream = stream
         missing = self.session.came_back(numbers, now)
@@ -161,14 +164,14 @@ class RemoteRunner(Runner):
             self._put(lambda: pb.ToWorker(drain=pb.Drain()))
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
-        """Only the latest stream counts."""
+        """Record a disconnection, unless the stream has already been replaced."""
         if stream is self._stream:
             self.session.broke(now)
             if self.draining_s is not None and not self.session.open_numbers:
                 self.session.end()
 
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
-        """`rows`: what `read_ends` made of the message, if it tells of ends."""
+        """Handle a message. `rows` are the task results in it, as converted by `read_ends`."""
         self.session.spoke(now)
         match message.WhichOneof("word"):
             case "ended":
@@ -192,7 +195,7 @@ class RemoteRunner(Runner):
                 self.is_leaving = True
 
     def welcome(self, now: float, *, is_resumed: bool) -> None:
-        """The first message to it on a stream; and what it may do, before the first task comes."""
+        """Send the welcome and the current lease, which must precede the first task on a stream."""
         welcome = pb.WorkerWelcome(
             protocol=PROTOCOL,
             session=self.token,
@@ -204,18 +207,21 @@ class RemoteRunner(Runner):
         self._beat = 0, now
         self._tell_lease()
 
-    # Within.
+    # Internals.
 
     def _tell_lease(self) -> None:
-        """Counted from its last heartbeat: that came later than it was sent, so no delay makes the lease longer. And what needs a lease has
-        ended when the node takes the worker for gone, which is `return_s` after its last message at the earliest."""
+        """Send the lease's remaining time, measured from the arrival of the worker's last heartbeat.
+
+        The worker counts from when it sent that heartbeat, so network delay cannot extend the lease. The time is capped
+        at `return_s`, so tasks that need the lease have stopped before the node considers the worker gone.
+        """
         number, came_s = self._beat
         lease, until_s = self._lease
         left_s = max(0.0, min(until_s - came_s, self.session.return_s))
         self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=number, lease=lease, lease_left_s=left_s)))
 
     def _put(self, make: Callable[[], pb.ToWorker]) -> None:
-        """While it has no stream nothing can be sent; when it comes back, what it does not know is sent again elsewhere."""
+        """Queue a message. It is dropped if the stream is closed; `came_back` recovers from such losses."""
         self._stream.put(lambda: self._acknowledging(make()))
 
     def _acknowledging(self, message: pb.ToWorker) -> pb.ToWorker:

@@ -1,10 +1,11 @@
-"""What the node holds of one remote worker: which numbers are open, which streams and answers count, when it is taken for gone. A core.
+"""The node's state machine for one remote worker: its open tasks, its results and its connection.
 
-A worker answers only for numbers that were sent to it and are open. Its stream may break: for `return_s` everything stays as it is, and
-what it says when it comes back counts as if it had never been away. After that it is gone, and nothing proves that it has stopped:
-whatever was open has cost an attempt, and for tasks with a lease the lease has ended long before.
+A task is *open* from when it is sent until its result arrives, and only results of open tasks count. If the stream
+breaks, the worker can resume the session within `return_s` without losing anything. After that it is considered gone,
+although it may still be running. Each open task then uses an attempt, and any lease has already expired.
 
-Tasks begin in the order of their numbers, `slots` at once. So those that run are the oldest open ones, and the worker need not say so.
+The worker starts tasks in order of their numbers, up to `slots` at a time. The running tasks are therefore the oldest
+open ones, and the worker does not need to report starts.
 """
 
 from __future__ import annotations
@@ -15,21 +16,27 @@ from itertools import islice
 
 from quorate.executor.runners.messages import ResultRow
 
-SILENCE_S = 5.0  # five beats: below what a lease takes to end
-RETURN_S = 10.0  # a restarted switch or proxy; longer, and tasks wait for a machine that is mostly dead
-# After the time-out that the worker itself should have kept; a Python worker kills after 5 s.
+SILENCE_S = 5.0  # five heartbeats, and shorter than a lease
+RETURN_S = 10.0  # enough for a switch or proxy to restart; more would delay the tasks of a dead machine
+# Time past a task's timeout, which the worker should enforce itself. A Python worker kills the task after 5 s.
 GIVE_UP_S = 10.0
 
 
 class SessionState(StrEnum):
-    HERE = "here"  # it has a stream
-    AWAY = "away"  # its stream broke, it may come back
+    HERE = "here"  # connected
+    AWAY = "away"  # disconnected, but may resume
     GONE = "gone"
 
 
 class RemoteSession:
-    """`strange`: results of what was not open here: late, doubled, or never sent. `received`: serial of the last message of results.
-    `return_s`: so long it may be away. `given_up`: the node waits for these no longer, and the worker has not reported their end."""
+    """The session of one remote worker.
+
+    Attributes:
+        return_s: How long the worker may stay disconnected.
+        received: The serial number of the last result message.
+        strange: The number of results for tasks that were not open: late, duplicated or never sent.
+        given_up: Tasks that the node no longer waits for, and whose end the worker has not reported.
+    """
 
     def __init__(self, slots: int, now: float, return_s: float = RETURN_S) -> None:
         self.slots, self.return_s = slots, return_s
@@ -37,19 +44,22 @@ class RemoteSession:
         self.received = 0
         self.strange = 0
         self.given_up: set[int] = set()
-        self._open: dict[int, float | None] = {}  # in the order sent -> the time it may take
-        self._since_s: dict[int, float] = {}  # of those that run: when they were first seen to
-        self._last_s = now  # a message came, or the stream broke
+        self._open: dict[int, float | None] = {}  # task number -> timeout, in the order sent
+        self._since_s: dict[int, float] = {}  # task number -> when it was first seen running
+        self._last_s = now  # when the last message arrived or the stream broke
 
     # The node's side.
 
     def sent(self, first: int, timeouts_s: Sequence[float | None]) -> None:
-        """Tasks from this number on, each with the time that its handler may take."""
+        """Open consecutively numbered tasks, starting at `first`, with the given timeouts."""
         self._open.update(enumerate(timeouts_s, first))
 
     def running(self, now: float) -> list[tuple[int, float]]:
-        """Number and begin of what runs, as far as one can tell: a begin is noticed when this is asked. Nothing, while it is away: how long
-        that takes says nothing of its tasks."""
+        """Return the number and estimated start time of each running task.
+
+        The start time is that of the first call that finds the task running. The list is empty while the worker is
+        disconnected, because that time says nothing about its tasks.
+        """
         if self.state is not SessionState.HERE:
             return []
         oldest = list(islice(self._open, self.slots))
@@ -57,7 +67,7 @@ class RemoteSession:
         return list(self._since_s.items())
 
     def overdue(self, now: float) -> list[int]:
-        """Those that run far beyond their time: the worker, which should have ended them, did not."""
+        """Return the tasks that are still running `GIVE_UP_S` after their timeout."""
         return [
             number
             for number, since_s in self._since_s.items()
@@ -65,7 +75,7 @@ class RemoteSession:
         ]
 
     def give_up(self, number: int) -> bool:
-        """The node waits for its end no longer. False: it was not open."""
+        """Stop waiting for a task, and return whether it was open."""
         is_open = self._close(number)
         if is_open:
             self.given_up.add(number)
@@ -73,7 +83,7 @@ class RemoteSession:
 
     @property
     def is_stuck(self) -> bool:
-        """All its slots are taken by what the node gave up."""
+        """Whether all slots are occupied by tasks that the node has given up on."""
         return len(self.given_up) >= self.slots
 
     def _close(self, number: int) -> bool:
@@ -87,15 +97,17 @@ class RemoteSession:
     def open_numbers(self) -> Set[int]:
         return self._open.keys()
 
-    # What the worker says.
+    # Messages from the worker.
 
     def spoke(self, now: float) -> None:
-        """Any message of it."""
+        """Record that a message arrived."""
         self._last_s = now
 
     def ended(self, serial: int, rows: Iterable[ResultRow]) -> tuple[list[ResultRow], list[int]]:
-        """Of these answers those that count, each once, none of a message that was taken in before; and numbers of what was given up and
-        has ended after all."""
+        """Return the results of open tasks, and the numbers of given-up tasks that have now stopped.
+
+        A message whose serial number has already been received is ignored.
+        """
         counted: list[ResultRow] = []
         stopped: list[int] = []
         if serial <= self.received:
@@ -115,12 +127,12 @@ class RemoteSession:
     # Streams.
 
     def broke(self, now: float) -> None:
-        """Its stream ended without a farewell."""
+        """Record that the stream has ended."""
         if self.state is SessionState.HERE:
             self.state, self._last_s = SessionState.AWAY, now
 
     def came_back(self, numbers: Iterable[int], now: float) -> list[int]:
-        """It has a stream again, and knows of these. The open ones that it does not know: they never arrived, and are closed by this."""
+        """Resume the session. Close and return the open tasks that are not in `numbers`, as they never arrived."""
         assert self.state is not SessionState.GONE, "a worker that was given up came back"
         self.state, self._last_s = SessionState.HERE, now
         known = set(numbers)
@@ -131,7 +143,7 @@ class RemoteSession:
         return missing
 
     def looked(self, now: float) -> SessionState:
-        """What it is by now: a stream that is silent for too long counts as broken, a worker that stays away as gone."""
+        """Update and return the state. A silent worker becomes `AWAY`, and after `return_s` more, `GONE`."""
         if self.state is SessionState.HERE and now - self._last_s > SILENCE_S:
             self.state, self._last_s = SessionState.AWAY, now
         elif self.state is SessionState.AWAY and now - self._last_s > self.return_s:
@@ -139,5 +151,5 @@ class RemoteSession:
         return self.state
 
     def end(self) -> None:
-        """The node waits for it no longer."""
+        """Stop waiting for the worker."""
         self.state = SessionState.GONE

@@ -1,7 +1,7 @@
-"""All remote workers of one executor: those that join, come back, or stay away (shell).
+"""Tracks the remote workers of an executor as they join, reconnect and leave.
 
-Workers that name the same handlers are one *source*, like a module or a jar: a task goes to any of them. `RemoteWorkers` is used by the
-owner thread only; through `OwnerThreadPortal` the threads of the streams reach it.
+Workers that declare the same handlers form one source, and a task can go to any of them. Only the owner thread uses
+`RemoteWorkers`. The stream threads reach it through `OwnerThreadPortal`.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ NAMES_SHOWN_MAX = 3
 
 
 class RemoteWorkers:
-    """Each worker is one runner among the others, from its first hello until it is gone for good.
+    """Keeps a runner for each remote worker, from its first hello until its session ends.
 
-    `return_s`: how long one may be away. `admit`: raises HandlerError for a handler that cannot be served here.
+    `return_s` is how long a worker may stay disconnected. `admit` raises `HandlerError` to reject a handler.
     """
 
     def __init__(
@@ -50,10 +50,10 @@ class RemoteWorkers:
         self._scheduler, self._dispatch, self._supervisor = scheduler, dispatch, supervisor
         self._runners: dict[str, RemoteRunner] = {}  # by token
         self._runner_of: dict[WorkerStream, RemoteRunner] = {}  # until the stream ends
-        self._left: set[Source] = set()  # of those that are gone
+        self._left: set[Source] = set()  # sources that have lost a worker and may now be empty
 
     def join(self, hello: pb.WorkerHello, stream: WorkerStream, now: float) -> None:
-        """A worker with a stream, new or known. Raises HandlerError for one that is wrong."""
+        """Add a new worker or resume a known one. Raises `HandlerError` if the hello is invalid."""
         if hello.protocol != PROTOCOL:
             raise HandlerError(f"the worker uses protocol {hello.protocol}, but this node uses protocol {PROTOCOL}")
         handlers = read_handlers(hello)
@@ -78,7 +78,7 @@ class RemoteWorkers:
         self._pass_on(runner)
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
-        """`rows`: what `read_ends` made of the message. A stream that was closed is ignored."""
+        """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_ends`."""
         runner = self._runner_of.get(stream)
         if runner is not None and stream.is_open:
             runner.receive(message, rows, now)
@@ -94,7 +94,7 @@ class RemoteWorkers:
             self._follow(runner, now)
 
     def look(self, now: float) -> None:
-        """As time goes by."""
+        """Release sources that have no workers left, and check the timeouts of each worker."""
         for source in [source for source in self._left if not self._has_runner(source)]:
             self._left.discard(source)
             self._sources.emptied(source, now)
@@ -106,7 +106,7 @@ class RemoteWorkers:
         return any(runner.source == source for runner in self._supervisor.runners.values())
 
     def _follow(self, runner: RemoteRunner, now: float) -> None:
-        """The state of its session may have changed."""
+        """Apply the state of the runner's session to the scheduler and the supervisor."""
         match runner.session.state:
             case SessionState.AWAY:
                 self._scheduler.resized(runner.number, 0)
@@ -121,10 +121,10 @@ class RemoteWorkers:
 
 
 def source_of(handlers: tuple[Handler, ...]) -> Source:
-    """The same for all workers that name the same handlers in the same versions.
+    """Return the source that is shared by all workers with these handler names and versions.
 
-    Others are another source, not a version of this one: while workers are exchanged one by one, both are there. A handler that both have
-    is run by those that were there first, and by the others when the last of these has left.
+    A different set of handlers is a separate source, not a new version, because both exist during a rolling upgrade. A
+    handler that is in both runs on the older source until the last of its workers has left.
     """
     parts = tuple(sorted(f"{handler.name} {handler.version}" for handler in handlers))
     digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:6]
@@ -133,18 +133,21 @@ def source_of(handlers: tuple[Handler, ...]) -> Source:
 
 
 class OwnerThreadPortal:
-    """What the threads of the streams call; it runs on the owner thread."""
+    """Forwards calls from the stream threads to `RemoteWorkers` on the owner thread."""
 
     def __init__(self, intake: Intake, workers: RemoteWorkers) -> None:
         self._intake, self._workers = intake, workers
 
     def join(self, hello: pb.WorkerHello, stream: WorkerStream) -> None:
-        """Raises HandlerError if the hello is wrong, other ExecutorErrors if the worker may try again later."""
+        """Add the worker. Raises `HandlerError` for an invalid hello, or `ExecutorError` if the worker may retry."""
         self._intake.call(lambda: self._workers.join(hello, stream, time.monotonic()))
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, received: threading.Semaphore) -> None:
-        """Releases `received` when the owner thread has the message. Raises ExecutorError when the executor has stopped."""
-        rows = read_ends(message.ended.tasks)  # here, not where everything else would wait for it
+        """Queue a message for the owner thread, which releases `received` when it takes the message.
+
+        Raises `ExecutorError` if the executor has stopped.
+        """
+        rows = read_ends(message.ended.tasks)  # converted here to keep the work off the owner thread
 
         def receive() -> None:
             received.release()

@@ -1,6 +1,7 @@
-"""What a gRPC server shows its callers: taken up anew when its files were renewed (shell).
+"""TLS credentials for a gRPC server that are reloaded when their files change.
 
-gRPC asks at each new connection. Files that cannot be used, as while they are copied one by one, leave the old ones in force.
+gRPC asks for them on each new connection. If the files are unusable, for example while they are being replaced one by
+one, the previous credentials stay in use.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ _log = logging.getLogger(__name__)
 
 
 class RenewedCredentials:
-    """`asks`: callers must show a certificate of `ca`. Raises ExecutorError for files that cannot be used at the start."""
+    """Reloadable server credentials. If `asks` is set, clients must present a certificate signed by `ca`.
+
+    The constructor raises `ExecutorError` if the files are unusable.
+    """
 
     def __init__(self, ca: Path, certificate: Path, key: Path, *, asks: bool) -> None:
         self._files, self._asks = (ca, certificate, key), asks
@@ -34,7 +38,7 @@ class RenewedCredentials:
         )
 
     def _renewed(self) -> grpc.ServerCertificateConfiguration | None:
-        """None: nothing is new. Called by gRPC's threads."""
+        """Return the new configuration, or `None` to keep the current one. Called on gRPC's threads."""
         with self._lock:
             try:
                 contents = self._contents()
@@ -49,7 +53,7 @@ class RenewedCredentials:
         return renewed
 
     def _configuration(self) -> grpc.ServerCertificateConfiguration:
-        """gRPC ends the process for a key that is not the certificate's, so what it gets is what was tried."""
+        """Build a configuration from validated contents only, because gRPC aborts the process on a mismatched key."""
         ca, certificate, key = self._seen
         context_of(*self._files)
         if self._contents() != self._seen:

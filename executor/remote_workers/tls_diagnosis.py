@@ -1,7 +1,7 @@
-"""Why a worker and a node do not get through to each other by TLS, in words (shell).
+"""Explains why a TLS connection between a worker and a node fails.
 
-gRPC says that a socket was closed, and ends the whole process for a certificate without its key. So the files are tried before gRPC gets
-them, and when a node hangs up, the handshake is repeated in here, where the reason can be read.
+gRPC aborts the process if a certificate lacks its key, so the files are validated here first. It reports a failed
+handshake only as a closed socket, so the handshake is repeated with the `ssl` module to find the reason.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ WITHIN_S: Final = 5.0
 
 
 def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
-    """As a worker needs it, with these PEM files. Raises ExecutorError that says what is wrong with them."""
+    """Build a worker's TLS context from PEM files. Raises `ExecutorError` if they are unusable."""
     if (certificate is None) != (key is None):
         raise ExecutorError("a certificate and its private key must be specified together")
     if certificate is not None and ca is None:
@@ -41,7 +41,7 @@ def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> s
 
 
 def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) -> str | None:
-    """What keeps the node at "host:port" and a worker with this context apart. None: not TLS, or no node is there."""
+    """Describe the TLS problem with `node` (`host:port`). Return `None` if there is none or it is unreachable."""
     host, _, port = node.rpartition(":")
     host = host.strip("[]")
     is_plain = context.verify_mode is ssl.CERT_NONE
@@ -51,7 +51,7 @@ def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) ->
                 link = context.wrap_socket(raw, server_hostname=host)
             except ssl.SSLCertVerificationError as error:
                 return f"the node's certificate could not be verified: {error.verify_message}"
-            except ssl.SSLEOFError:  # a proxy whose node is away
+            except ssl.SSLEOFError:  # a proxy whose node is down
                 return None
             except ssl.SSLError as error:
                 why = f"the node did not complete a TLS handshake ({error.reason}); check that it has certificates"
@@ -65,12 +65,15 @@ def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) ->
 
 
 def _is_welcome(link: ssl.SSLSocket) -> bool:
-    """In TLS 1.3 a client has done its part before the node looks at its certificate. An accepted client receives HTTP/2 settings next."""
+    """Return whether the node accepted the client, in which case it sends its HTTP/2 settings.
+
+    In TLS 1.3, the client completes its handshake before the server verifies the client's certificate.
+    """
     try:
         return bool(link.recv(1))
     except TimeoutError:
         return True
-    except OSError:  # also an alert of TLS
+    except OSError:  # includes TLS alerts
         return False
 
 

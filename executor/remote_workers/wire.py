@@ -1,7 +1,7 @@
-"""Messages of `workers.proto` <-> values of the executor. A core.
+"""Converts between the messages of `workers.proto` and the executor's values.
 
-Nothing of a worker is taken on trust: what is too long is cut or refused here, what makes no sense is a HandlerError or an error of its own
-task. What comes out for answers are the messages that a worker process would have sent (`runners/messages.py` reads both).
+Input from a worker is untrusted. Oversized values are truncated or rejected, and invalid ones raise `HandlerError` or
+fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from quorate.executor.task import Outcome, Status, Task
 from quorate.executor.time_zones import join_zones, split_zones
 
 PROTOCOL = 1
-# Some results of the longest kind; workers cut their messages at a fraction of it.
+# Enough for several results of the maximum size. Workers split their messages well below this limit.
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 HANDLERS_MAX = 1_000
 SLOTS_MAX = 10_000
-TEXT_CHARS_MAX = 2_000  # of an error
-TRACE_CHARS_MAX = 16_000  # of a traceback, of an output
+TEXT_CHARS_MAX = 2_000  # of an error message
+TRACE_CHARS_MAX = 16_000  # of a traceback or captured output
 CLASSES_MAX = 16
 
 _STATUSES = {
@@ -55,7 +55,7 @@ _ENDS = {Status(value): number for number, value in _STATUSES.items()} | {
 
 
 def read_handlers(hello: pb.WorkerHello) -> tuple[Handler, ...]:
-    """What a worker declares; raises HandlerError that says what is wrong with it."""
+    """Return the handlers that a worker declares. Raises `HandlerError` if the hello is invalid."""
     if not 1 <= len(hello.handlers) <= HANDLERS_MAX:
         raise HandlerError(f"the worker declares {len(hello.handlers)} handlers; expected 1 to {HANDLERS_MAX}")
     if not 1 <= hello.slots <= SLOTS_MAX:
@@ -82,7 +82,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         timeout_s=terms.timeout_s or None,
         max_running=terms.max_running or None,
         finishes_when_cancelled=terms.finishes_when_cancelled,
-        is_async=True,  # whatever it does there, here it only waits
+        is_async=True,  # the node only waits for the task, however the worker runs it
         check=CheckTerms(
             when=parse_check_when(name, check.when or "recovery"),
             is_fencing=check.is_fencing,
@@ -113,7 +113,7 @@ def _read_retry(terms: pb.RetryTerms) -> Retry:
 
 
 def handler_terms(handler: Handler) -> pb.HandlerTerms:
-    """A declaration as a Python worker sends it."""
+    """Convert a declaration to the message that a Python worker sends."""
     check, retry = handler.check, handler.retry or Retry(max_attempts=1)
     never = [pb.RetryRule(error=str(each)) for each in retry.never]
     return pb.HandlerTerms(
@@ -141,7 +141,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
 
 
 def _retry_rule(error: str, rule: Retry | None) -> pb.RetryRule:
-    """Without attempts: it is never retried."""
+    """Convert a retry rule. A rule without `max_attempts` means that the error is never retried."""
     if rule is None:
         return pb.RetryRule(error=error)
     return pb.RetryRule(error=error, max_attempts=rule.max_attempts, base_s=rule.base_s, cap_s=rule.cap_s)
@@ -153,7 +153,7 @@ def _retry_rule(error: str, rule: Retry | None) -> pb.RetryRule:
 def run_message(
     first: int, tasks: Sequence[Task], timeouts_s: Sequence[float | None], beat_came_s: float = 0.0
 ) -> pb.ToWorker:
-    """One batch, numbered from `first` on. `beat_came_s`: Unix time at which the worker's last beat came."""
+    """Build a batch of tasks numbered from `first`. `beat_came_s` is the Unix time of the worker's last heartbeat."""
     message = pb.ToWorker()
     add = message.run.tasks.add
     for number, (task, timeout_s) in enumerate(zip(tasks, timeouts_s, strict=True), first):
@@ -182,11 +182,11 @@ def run_message(
     return message
 
 
-# Answers of a worker.
+# Results from a worker.
 
 
 def read_ends(ends: Iterable[pb.TaskEnd]) -> list[ResultRow]:
-    """The fields of each as a runner process says them; those that never began have the status RETURNED."""
+    """Convert results to the rows that a worker process sends. Tasks that never started have the status `RETURNED`."""
     return [_read_end(end) for end in ends]
 
 
@@ -201,7 +201,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
         result = encode_value([end.answer[:TEXT_CHARS_MAX], end.why[:TEXT_CHARS_MAX]])
     if result is not None and len(result) > PAYLOAD_BYTES_MAX:
         result = encode_lost(f"the result has more than {PAYLOAD_BYTES_MAX} bytes; return a reference to the data")
-    elif status is None:  # a newer worker, or a wrong one
+    elif status is None:  # the worker is newer than this node, or faulty
         status, error = (Status.FAILED.value, f"the worker reported an unknown task status: {end.status}")
     elif status == Status.FAILED.value:
         error = error or "the worker gave no reason"
@@ -228,7 +228,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
 
 
 def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
-    """What a runner process would say: plain successes in one, what came back because it was `recalled` in another, all else as it is."""
+    """Group rows into the messages of a worker process: plain successes, recalled tasks, and all other results."""
     done: list[object] = []
     samples: list[object] = []
     back: list[object] = []
@@ -254,7 +254,7 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
 
 
 def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
-    """How a task ended in the executor of a Python worker."""
+    """Convert an outcome from a Python worker's executor to its message."""
     end = pb.TaskEnd(number=number, status=_ENDS[outcome.status])
     if outcome.wall_s:
         end.wall_s, end.cpu_s = outcome.wall_s, outcome.cpu_s
@@ -280,5 +280,5 @@ def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
 
 
 def timeouts_s(tasks: Sequence[Task], handlers: Mapping[str, Handler]) -> list[float | None]:
-    """How long each may take, as its handler, or the check of its handler, says."""
+    """Return the timeout of each task, as declared by its handler or check."""
     return [handler.timeout_s if (handler := handlers.get(task.handler)) is not None else None for task in tasks]

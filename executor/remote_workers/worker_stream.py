@@ -1,6 +1,6 @@
-"""One stream to one remote worker, as the owner thread sees it: messages leave in their order when gRPC takes them (shell).
+"""The queue of outgoing messages for one stream to a remote worker.
 
-What is queued here is bounded by the scheduler: a worker gets no more tasks than it has places for, and as many again.
+The scheduler bounds the queue, because it sends a worker at most twice as many tasks as the worker has slots.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from queue import SimpleQueue
 
 from quorate.executor.remote_workers import workers_pb2 as pb
 
-# Called where the message is written, so that the owner thread need not.
+# Called by the writing thread, so that the owner thread does not have to build the message.
 MakeMessage = Callable[[], pb.ToWorker]
 
 
 class WorkerStream:
-    """`is_open` turns False for good: nothing more is written, and what the worker still sends is ignored. `farewell`: why."""
+    """A stream to a worker. Once it is closed, new messages in both directions are dropped; `farewell` says why."""
 
     def __init__(self) -> None:
         self.is_open = True
@@ -27,12 +27,12 @@ class WorkerStream:
             self._queue.put(make)
 
     def close(self, farewell: str) -> None:
-        """After what was put before. The first farewell counts."""
+        """Close the stream after the queued messages. Only the first call has an effect."""
         if self.is_open:
             self.is_open, self.farewell = False, farewell
             self._queue.put(None)
 
     def messages(self) -> Iterator[pb.ToWorker]:
-        """What is to be written, until the stream is closed; for one reader."""
+        """Yield the queued messages until the stream is closed. Only one thread may call this."""
         while (make := self._queue.get()) is not None:
             yield make()
