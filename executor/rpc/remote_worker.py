@@ -1,11 +1,11 @@
-"""`RemoteWorker`: a program of its own that runs Python handlers for a node, wherever it stands (shell).
+"""`RemoteWorker`: a separate program that runs Python handlers for a node.
 
-    RemoteWorker("node1:7402", ["billing.tasks"]).run()
+It contains an executor like a node's, so handlers run in worker processes with timeouts, measurements and output
+capture. A crashing handler fails only its own task. If the node is silent for too long, the processes that run tasks
+with a lease are ended.
 
-Inside is an executor like that of a node: handlers run in worker processes, with their time-outs, measurements and output. So a handler
-that crashes costs its own task, and a task with a lease is ended with its process when no message of the node came for too long.
-
-Three threads: the executor's hands over what has ended, gRPC's writes (`_messages`), `remote-worker` reads and connects again.
+Three threads are involved: the executor's delivers outcomes, gRPC's writes messages (`_messages`), and `remote-worker`
+reads messages and reconnects.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
 from quorate.executor.task import LogForm, Outcome, Progress
 
-RECONNECT_S = (0.1, 5.0)  # doubled each time, and spread
-KILL_AFTER_S = 5.0  # a task that is told to stop and does not
+RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
+KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
 SLOTS_MIN = 4
 OPTIONS = [
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
@@ -103,9 +103,9 @@ class RemoteWorker:
         self._executor = Executor(
             modules, workers=slots, on_outcomes=self._on_outcomes, on_progress=self._on_progress, task_log=task_log
         )
-        self._changed = threading.Condition()  # over the next two
+        self._changed = threading.Condition()  # guards `_session` and `_stream`
         self._session = WorkerSession(name or f"{os.uname().nodename}-{os.getpid()}", slots)
-        self._stream = 0  # the one that counts
+        self._stream = 0  # the number of the current stream
         self._call: Any = None
         self._was_accepted = False
         self._stopping = threading.Event()
@@ -193,7 +193,7 @@ class RemoteWorker:
                 wait_s = RECONNECT_S[0] if lived_long else min(wait_s * 2, RECONNECT_S[1])
                 self._stopping.wait(random.uniform(0.5, 1.0) * wait_s)
         except ExecutorStopped:
-            pass  # `stop` was in a hurry
+            pass  # `stop` stopped the executor without waiting for this thread
         except Exception as error:
             _log.exception("the remote worker is stopping after an unexpected error")
             self.failure = f"the remote worker failed: {error!r}"
@@ -201,13 +201,13 @@ class RemoteWorker:
             self._over.set()
 
     def _renewed(self) -> grpc.ChannelCredentials | None:
-        """Files that are just being replaced leave the old ones in force."""
+        """Reload the credentials. If the files are unusable, as during a renewal, keep the previous ones."""
         with contextlib.suppress(ExecutorError):
             self._credentials = self._access.client()
         return self._credentials
 
     def _converse(self, stub: Any) -> None:
-        """One stream, from its beginning to its end."""
+        """Open a stream and handle its messages until it ends."""
         with self._changed:
             self._stream += 1
             messages = self._messages(self._stream)
@@ -220,7 +220,8 @@ class RemoteWorker:
         except grpc.RpcError as error:
             why, is_refused = error.details(), error.code() in REFUSALS
             if not (has_received or is_refused) and (trouble := self._access.trouble_with(self._node)):
-                # A worker that was accepted before goes on trying: a proxy hangs up in the same way while its node is away.
+                # A worker that was accepted before keeps retrying, because a proxy whose node is down closes the
+                # connection in the same way.
                 why, is_refused = trouble, not self._was_accepted
             if is_refused:
                 self.failure = f"cannot join node {self._node}: {why}"
@@ -228,7 +229,7 @@ class RemoteWorker:
                 _log.warning("node %s: %s; reconnecting", self._node, why)
         finally:
             with self._changed:
-                self._stream += 1  # so its writer ends
+                self._stream += 1  # ends this stream's writer
                 self._changed.notify_all()
 
     def _hang_up(self) -> None:
@@ -260,7 +261,7 @@ class RemoteWorker:
     # Writing.
 
     def _messages(self, stream: int) -> Iterator[pb.FromWorker]:
-        """What one stream sends; gRPC asks for the next when the one before has left."""
+        """Yield the outgoing messages of one stream. gRPC requests each one after sending the previous one."""
         with self._changed:
             if self._stream != stream:
                 return

@@ -1,7 +1,7 @@
-"""What a worker has of its session with a node: tasks that run, and results that the node has not acknowledged. A core.
+"""Tracks a remote worker's running tasks and the results that the node has not acknowledged.
 
-What was written into a stream that broke may be lost. So each message of results has a serial and is kept until the node names that serial.
-When the worker comes back, it names all tasks that it has or whose result is kept here, and sends those results again.
+Messages can be lost when a stream breaks, so each result message has a serial number and is kept until the node
+acknowledges it. On reconnecting, the worker lists all tasks that are tracked here and resends the results.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.executor.remote_workers import workers_pb2 as pb
 
 
 class UnacknowledgedResults:
-    """`session`: as the node named it; empty before the first welcome."""
+    """The tasks of one session. `session` is the node's token for it, and is empty before the first welcome."""
 
     def __init__(self) -> None:
         self.session = ""
@@ -22,7 +22,7 @@ class UnacknowledgedResults:
         self._serial = 0
 
     def begin(self, session: str) -> None:
-        """A new session: nothing of the old one counts."""
+        """Start a new session and discard the state of the old one."""
         self.session = session
         self._running.clear()
         self._sent.clear()
@@ -32,7 +32,7 @@ class UnacknowledgedResults:
         self._running.update(numbers)
 
     def ended(self, ends: Sequence[pb.TaskEnd]) -> pb.TasksEnded:
-        """The message that says so."""
+        """Return the next result message, and keep it until it is acknowledged."""
         self._serial += 1
         message = pb.TasksEnded(serial=self._serial, tasks=ends)
         self._sent.append(message)
@@ -40,19 +40,19 @@ class UnacknowledgedResults:
         return message
 
     def acknowledge(self, serial: int) -> None:
-        """The node has received all messages up to this one."""
+        """Discard the messages up to and including `serial`, which the node has received."""
         while self._sent and self._sent[0].serial <= serial:
             self._sent.popleft()
 
     def messages(self) -> list[pb.TasksEnded]:
-        """What is to be sent again."""
+        """Return the messages to resend."""
         return list(self._sent)
 
     def numbers(self) -> list[int]:
-        """All that the node may still ask about."""
+        """Return the numbers of the tasks that are running or have an unacknowledged result."""
         return sorted(self._running | {end.number for message in self._sent for end in message.tasks})
 
     @property
     def is_empty(self) -> bool:
-        """Everything has ended, and the node knows."""
+        """Whether all tasks have ended and their results are acknowledged."""
         return not self._running and not self._sent

@@ -1,7 +1,7 @@
-"""The worker's side of a session: which tasks it has, what it has to send, and when. A core.
+"""The state machine for a remote worker's side of a session: its tasks, and which messages to send when.
 
-`messages` returns what a stream may send now. Each stream begins with a hello; after the welcome it sends again what the last one sent
-without being acknowledged. If the node does not know the session any more, its tasks are dropped: other workers have them by then.
+Each stream starts with a hello. After the welcome, unacknowledged results are resent. If the node no longer knows the
+session, its tasks are dropped, because the node has already reassigned them.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from quorate.executor.task import Outcome, Progress, Task
 from quorate.executor.time_zones import join_zones
 
 BEAT_EVERY_S = 1.0
-ENDS_MAX = 1_000  # in one message
-ENDS_BYTES = 4_000_000  # of results in one message; the node takes 16 MB
-END_BYTES = 20_000  # bound of error, traceback and output of one end, roughly
+ENDS_MAX = 1_000  # results per message
+ENDS_BYTES = 4_000_000  # result bytes per message; the node accepts 16 MiB
+END_BYTES = 20_000  # rough bound on the error, traceback and output of one result
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunTasks:
-    """`checks`: of these the checks are asked."""
+    """Run `tasks`, and call the check of each task in `checks`."""
 
     tasks: list[Task]
     checks: list[Task]
@@ -32,21 +32,21 @@ class RunTasks:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InterruptTasks:
-    """These end soon, begun or not."""
+    """Stop these tasks, whether or not they have started."""
 
     seqs: list[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReturnTasks:
-    """Those of these that have not begun end at once."""
+    """Return those of these tasks that have not started."""
 
     seqs: list[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HoldLease:
-    """Tasks of this lease may run until then, of others not."""
+    """Allow tasks with this lease, and no other lease, to run until `until_s`."""
 
     lease: int
     until_s: float
@@ -56,27 +56,31 @@ WorkerInstruction = RunTasks | InterruptTasks | ReturnTasks | HoldLease
 
 
 class WorkerSession:
-    """`seq`: the number of a task in the worker's own executor, never used again; the node's numbers begin anew with each session."""
+    """The worker's side of a session.
+
+    A task has a `number` from the node, which restarts in each session, and a `seq` in the worker's own executor, which
+    is never reused.
+    """
 
     def __init__(self, name: str, slots: int) -> None:
         self._name, self._slots = name, slots
         self._results = UnacknowledgedResults()
         self._seq = 0
         self._numbers: dict[int, int] = {}  # seq -> number
-        self._seqs: dict[int, int] = {}  # and back
+        self._seqs: dict[int, int] = {}  # number -> seq
         self._ends: list[pb.TaskEnd] = []
-        self._progress: dict[int, Progress] = {}  # the newest of each number
+        self._progress: dict[int, Progress] = {}  # the latest report, by task number
         self._again: list[pb.TasksEnded] = []
         self._beats: dict[int, float] = {}  # heartbeats of this stream: number -> when it was sent
-        self._acknowledged_s = 0.0  # when the last one that the node has answered was sent
+        self._acknowledged_s = 0.0  # when the last acknowledged heartbeat was sent
         self._beat, self._beat_s = 0, 0.0
         self._is_leaving = self._has_said_so = False
         self._is_welcome = self._is_drained = False
 
-    # Its stream.
+    # The stream.
 
     def connected(self, handlers: Iterable[Handler], now: float) -> pb.FromWorker:
-        """The hello of a new stream."""
+        """Reset the state for a new stream and return its hello."""
         self._beats = {0: now}
         self._acknowledged_s = self._beat_s = now
         self._beat = 0
@@ -92,7 +96,7 @@ class WorkerSession:
         return pb.FromWorker(hello=hello)
 
     def receive(self, message: pb.ToWorker, epoch_s: float) -> WorkerInstruction | None:
-        """What is to be done about it. `epoch_s`: Unix time at 0 of the clock of `now`."""
+        """Handle a message and return the resulting instruction. `epoch_s` is Unix time minus monotonic time."""
         self._results.acknowledge(message.heard)
         match message.WhichOneof("word"):
             case "run":
@@ -111,18 +115,19 @@ class WorkerSession:
                 for number in [number for number in self._beats if number < message.beat.number]:
                     del self._beats[number]
                 if sent_s is not None:
-                    # All counts from the moment at which it was sent, so that no delay on the way makes a lease or a task last longer.
+                    # Count from when the heartbeat was sent, so that network delay cannot extend a lease or postpone an
+                    # expiry.
                     self._acknowledged_s = sent_s
                     if message.beat.lease:
                         until_s = sent_s + message.beat.lease_left_s
                         return HoldLease(lease=message.beat.lease, until_s=until_s)
             case "drain":
                 self._is_drained = True
-                self._beat_s = 0.0  # the answer to a heartbeat acknowledges what was received
+                self._beat_s = 0.0  # send a heartbeat now, because its reply acknowledges the results
         return None
 
     def _begin(self, session: str) -> InterruptTasks:
-        """The node knows nothing of what is here."""
+        """Start a new session and interrupt all tasks of the old one, which the node has forgotten."""
         dropped = list(self._numbers)
         self._results.begin(session)
         for kept in (self._numbers, self._seqs, self._ends, self._progress, self._again):
@@ -159,20 +164,20 @@ class WorkerSession:
         return [self._seqs[number] for number in numbers if number in self._seqs]
 
     def leave(self) -> None:
-        """This worker wants nothing more."""
+        """Start a graceful shutdown, in which the node is asked to send no more tasks."""
         self._is_leaving = True
 
     @property
     def is_over(self) -> bool:
-        """Nothing more will come, everything has ended, and the node knows: the stream may be closed."""
+        """Whether the worker is drained and all results are acknowledged, so that the stream can be closed."""
         return self._is_drained and not self._ends and self._results.is_empty
 
-    # Its tasks.
+    # Tasks.
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
         for outcome in outcomes:
             number = self._numbers.pop(outcome.seq, None)
-            if number is not None:  # else it was dropped
+            if number is not None:  # otherwise it belongs to an old session
                 del self._seqs[number]
                 self._progress.pop(number, None)
                 self._ends.append(end_message(number, outcome))
@@ -183,10 +188,10 @@ class WorkerSession:
             if number is not None:
                 self._progress[number] = each
 
-    # What it sends.
+    # Outgoing messages.
 
     def messages(self, now: float) -> list[pb.FromWorker]:
-        """What is to be sent now."""
+        """Return the messages to send now."""
         messages = self._news() if self._is_welcome else []
         if now >= self._beat_s or (messages and self._is_drained):
             self._beat_s = now + BEAT_EVERY_S
@@ -220,7 +225,7 @@ class WorkerSession:
         return ends
 
     def wait_s(self, now: float) -> float:
-        """How long there will be nothing to send, if nothing happens."""
+        """Return the seconds until the next message is due, unless another event happens first."""
         has_news = self._again or self._ends or self._progress or (self._is_leaving and not self._has_said_so)
         if has_news and self._is_welcome:
             return 0.0
