@@ -1,10 +1,14 @@
-"""Bindings: a unique value and the key that won it, so that two submits of one value are one task.
+"""The table that binds unique values to keys, so that all submits with the same value create one task.
 
-A binding stands until its time is over *and* its key was executed: a task that waits for days keeps its value for as long. Times are
-those of the entries that come, so all nodes agree; a wrong clock ends a binding early or late, never differently on two nodes.
-*Confirmed* follows the broker's acknowledgement; whoever meets an unconfirmed binding stores the record again under that key.
-Bindings that are over go at the next `bind` of their value, or when the sweep passes: each `bind` looks at one shard of 65,536. `unbind`
-ends one before its time, but never before its key was executed.
+A binding lasts until its time has passed *and* its key has been executed, so a task that waits for days keeps its
+value. The current time comes from the entry being applied. A wrong clock can therefore end a binding early or late, but
+does so on every node.
+
+A binding is *confirmed* after the broker has acknowledged the task's record. A caller that finds an unconfirmed binding
+stores the record again under the bound key.
+
+An expired binding is removed by the next `bind` of its value or by the sweep, in which each `bind` cleans one of 65,536
+shards. `unbind` ends a binding early, but only if its key has been executed.
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ class Binding(NamedTuple):
 
 
 class Bindings:
-    """`get`, `len` and `unconfirmed` may be asked by any thread."""
+    """The bindings by unique value. Any thread may call `get`, `len` and `unconfirmed`."""
 
     name = "bindings"
     version = 1
@@ -46,7 +50,7 @@ class Bindings:
         return len(self._values)
 
     def get(self, value: str) -> Binding | None:
-        """Also one that is over but was not swept yet."""
+        """Return the binding of a value, including an expired one that has not been removed yet."""
         packed = self._values.get(value)
         return None if packed is None else Binding(*packed)
 
@@ -79,7 +83,7 @@ class Bindings:
     def _confirm(self, value: str, key: int) -> bool:
         found = self.get(value)
         if found is None or found.key != key:
-            return False  # over, and perhaps bound anew to another key: that one is not confirmed by this
+            return False  # the binding has ended, and a newer one for another key must not be confirmed
         if not found.confirmed:
             self._values.put(value, list(found._replace(confirmed=True)))
         return True
@@ -103,7 +107,7 @@ class Bindings:
         self._sweep_at = (self._sweep_at + 1) % SHARDS
 
     def forget(self, value: str) -> None:
-        """Only while no node replicates this ledger."""
+        """Remove a binding outside the log. Use this only on an offline ledger that no node replicates."""
         if self.get(value) is not None:
             self._values.remove(value)
 

@@ -1,4 +1,4 @@
-"""Blocks: runs of keys handed out by moving one number up. No key is handed out twice, whoever asks and whatever is lost."""
+"""The table that allocates blocks of keys by advancing a counter, so that no key is ever allocated twice."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RESERVE_KEYS_MAX = 1 << 20
 
 
 class Blocks:
-    """`next_key`, the high-water mark, may be read by any thread."""
+    """The key allocator. Any thread may read `next_key`, the high-water mark."""
 
     name = "blocks"
     version = 1
@@ -35,7 +35,7 @@ class Blocks:
                 raise CommandRefused("malformed reserve")
 
     def reserve(self, count: int) -> int:
-        """The first of `count` fresh keys; for tables whose commands need keys. Raises `CommandRefused`."""
+        """Allocate `count` keys and return the first, or raise `CommandRefused`. Other tables may call this too."""
         if not 1 <= count <= RESERVE_KEYS_MAX:
             raise CommandRefused(f"a block of {count} keys: ask for 1 to {RESERVE_KEYS_MAX}")
         if self.next_key + count > KEYS_END:

@@ -1,12 +1,17 @@
-"""One claim: who may run a key, and which attempt it is. docs/develop/consensus.md has the table that `judge` decides by.
+"""The ledger's entry for one claimed key, and the rules that decide who may run the key next.
 
-A record of a task carries `after`, the attempt whose failure produced it. An entry is (after of the record that was claimed, attempt,
-session, state), packed in 24 bytes. Beyond *held* and *ended* an entry may be
-- *released*: the claim was withdrawn unrun. The entry stays for its attempt number, which no second session may hear with *go*; the
-  next claim of the same record gets *go*, or *recover* if an attempt before the withdrawn one may have run (`disturbed`);
-- *in doubt*: the check could not tell. It is *held* for all nodes, open session or not, until an operator resolves it.
-When he has said "retry", the entry is released and *resolved*: the next claim hears so instead of *go*, as he has looked and no check
-need ask again. The word stays through claims that are withdrawn unrun; it says nothing of runs that begin after it.
+A task record has a field `after`, the failed attempt that produced it. An entry holds the `after` of the claimed
+record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has the decision table
+that `judge` implements. Besides being held or ended, an entry can be:
+
+- *Released*: the claim was given up without a run. The entry remains so that its attempt number is never granted to a
+  second session. The next claim of the record gets `GO`, or `RECOVER` if an earlier attempt may have run (`disturbed`).
+- *In doubt*: the check could not determine the effect. Every claim gets `HELD`, even if the session is closed, until an
+  operator resolves the key.
+
+If the operator decides to retry, the entry is released and flagged as `resolved`. The next claim then gets `RESOLVED`
+instead of `GO` and needs no check. The flag survives claims that are released without a run, but says nothing about
+runs that start after the decision.
 """
 
 from __future__ import annotations
@@ -16,8 +21,8 @@ from typing import NamedTuple
 
 from quorate.consensus.ledger.packed_rows import Change, Row
 
-FLAG_BITS = 4  # below the session: two for the state, two for what came before
-FLAGS = (1 << FLAG_BITS) - 1  # none of them: held by an open or closed session, and nothing came before
+FLAG_BITS = 4  # the bits below the session number: two for the state, and one each for `disturbed` and `resolved`
+FLAGS = (1 << FLAG_BITS) - 1  # all clear means held (by an open or closed session), not disturbed and not resolved
 ATTEMPT_BITS = 0xFFFF_FFFF
 
 
@@ -44,7 +49,7 @@ class ClaimKind(enum.IntEnum):
     RESOLVED = 5
 
 
-TAKEN = frozenset({ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED})  # the key is the claimer's now
+TAKEN = frozenset({ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED})  # the answers that grant the claim
 
 
 class ClaimState(enum.IntEnum):
@@ -126,7 +131,7 @@ def unpacked(key: int, row: Row) -> Claim:
 
 
 def judge(entry: Claim, after: int, session_open: bool) -> ClaimKind:
-    """A key without an entry is *go*."""
+    """Decide a claim of a key that already has an entry. A key without an entry always gets `GO`."""
     if after < entry.after or entry.after < after < entry.attempt:
         return ClaimKind.STALE
     match entry.state:

@@ -1,11 +1,12 @@
-"""The entries of all claimed keys: first claims as mere bits under their session, all others as rows.
+"""Stores the entries of claimed keys: batches of first claims in bitmaps, and all others as rows.
 
-Nearly every claim is the first of its key and ends with its mark. All that the ledger knows of such a key is whose it is, so those that one
-command claims together stand in a bitmap of their session, where a batch costs a few steps and not some for each key. Whoever asks hears of
-them as of rows; what changes one makes it a row; a snapshot has rows only, so after a restart some stand there: it makes no difference.
+Nearly every claim is the first for its key and ends with a mark, so only its session needs to be stored. First claims
+from one command go into that session's bitmap, which costs a few operations per batch instead of per key. Readers see
+them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows. The two forms are
+equivalent.
 
-Bitmaps are replaced, never changed. A key that becomes a row stands there before its bit goes, so that who takes the bits first, and lets
-the row count, misses none.
+Bitmaps are replaced, never mutated. When a key becomes a row, the row is added before its bit is removed. A concurrent
+reader that takes the bitmaps first and gives rows precedence therefore misses no key.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from quorate.consensus.ledger.sharded_bitmap import (
     without,
 )
 
-FIRST = 1  # the upper number of the row that a first claim stands for: `after` 0, attempt 1
+FIRST = 1  # the first number in the row of a first claim: `after` 0, attempt 1
 
-FirstClaims = dict[int, Keys]  # by session; of one that has none there is nothing
+FirstClaims = dict[int, Keys]  # by session; sessions without first claims are omitted
 
 
 class ClaimRows:
-    """`read`, `rows` and `len` may be asked by any thread; everything else by the one that applies."""
+    """The claim entries by key. Any thread may call `read`, `rows` and `len`; the rest is for the applying thread."""
 
     __slots__ = ("_first", "_rows")
 
@@ -50,16 +51,16 @@ class ClaimRows:
         return self._rows.get(key) or _first_row(self._first, key)
 
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
-        """`get` of each; keys strictly rising."""
+        """Return the row of each key, or `None`. The keys must be strictly ascending."""
         return _with_first(self._first, keys, self._rows.get_all(keys))
 
     def read(self, keys: Sequence[int]) -> list[Row | None]:
-        """As `get` of each; any thread."""
+        """Return the row of each key, or `None`. Any thread may call this."""
         first = dict(self._first)
         return _with_first(first, keys, self._rows.read(keys))
 
     def within(self, bounds: Sequence[int]) -> list[int]:
-        """The keys that have an entry and lie in `[first, stop, first, stop ...]`, rising."""
+        """Return the sorted keys that have an entry and lie within the ranges `[first, stop, first, stop, ...]`."""
         found: list[int] = []
         if bounds and self._rows.any_within(bounds[0], bounds[-1]):
             for first, stop in zip(bounds[::2], bounds[1::2], strict=True):
@@ -72,7 +73,7 @@ class ClaimRows:
         return found
 
     def claim_first(self, session: int, keys: Keys) -> bool:
-        """All of them, for the first time. False: one may have an entry, and nothing was changed."""
+        """Record a first claim on all keys. Return false and change nothing if any of them may have an entry."""
         for number, part in keys.items():
             base = number << SHARD_BITS
             if self._rows.any_within(base + part.min(), base + part.max() + 1):
@@ -83,12 +84,12 @@ class ClaimRows:
         return True
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
-        """Those of `keys`, at least one, that stand as first claims of this session."""
+        """Return those of `keys`, which must not be empty, that are in this session's bitmap of first claims."""
         held = self._first.get(session)
         return {} if held is None else common(gathered(keys), held)
 
     def drop_first(self, session: int, keys: Keys) -> None:
-        """`keys` are `first_claims` of this session."""
+        """Remove keys from this session's bitmap of first claims."""
         left = without(self._first[session], keys)
         if left:
             self._first[session] = left
@@ -96,7 +97,7 @@ class ClaimRows:
             del self._first[session]
 
     def change(self, changes: Sequence[Change]) -> None:
-        """Puts each row, or removes it when it is None; keys strictly rising."""
+        """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
         self._rows.change(changes)
         if self._first and changes:
             keys = gathered([key for key, _ in changes])
@@ -105,10 +106,11 @@ class ClaimRows:
                     self.drop_first(session, keys)
 
     def rows(self) -> Iterator[tuple[int, int, int]]:
-        """All (key, a, b), rising, as of the first step; any thread."""
+        """Yield every `(key, a, b)` in key order, as of the start of the iteration. Any thread may call this."""
         first = dict(self._first)
         before = -1
-        for row in merge(self._rows.rows(), _first_rows(first), key=itemgetter(0)):  # of equal keys the row comes first
+        # A row precedes the bit of the same key.
+        for row in merge(self._rows.rows(), _first_rows(first), key=itemgetter(0)):
             if row[0] != before:
                 yield row
             before = row[0]
@@ -139,6 +141,6 @@ def _first_rows(first: FirstClaims) -> list[tuple[int, int, int]]:
 
 
 def _frozen(rows: PackedRows, first: FirstClaims) -> Iterator[bytes]:
-    """On the thread that writes the snapshot: `rows` is a copy."""
+    """Add the first claims to `rows`, which must be a copy, and serialize it lazily for a snapshot."""
     rows.change([(key, (word, lower)) for key, word, lower in _first_rows(first)])
     yield from rows.freeze()

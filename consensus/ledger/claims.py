@@ -1,4 +1,4 @@
-"""Claims: the entries of all keys that are claimed, and the commands that change them. What one entry means stands in `claim.py`."""
+"""The table of claims and the commands that change it. `claim.py` describes a single entry."""
 
 from __future__ import annotations
 
@@ -38,13 +38,16 @@ from quorate.consensus.ledger.sessions import Sessions
 from quorate.consensus.ledger.sharded_bitmap import Keys, count, gathered, split
 from quorate.consensus.ledger.table import Context
 
-COMMAND_KEYS_MAX = 8192  # of commands with an answer for each key; what fits an entry is fewer
+COMMAND_KEYS_MAX = 8192  # limit for commands that answer per key; fewer keys than this fit in an entry
 WHY_CHARACTERS_MAX = 500
 
 
 class Claims:
-    """`read`, `all`, `of`, `in_doubt`, `in_doubt_count`, `doubts_ended` and `len` may be asked by any thread; everything else by the one
-    that applies."""
+    """The entries of all claimed keys.
+
+    Any thread may use `read`, `all`, `of`, `in_doubt`, `in_doubt_count`, `doubts_ended` and `len`. Only the thread that
+    applies entries may use the rest.
+    """
 
     name = "claims"
     version = 2
@@ -54,7 +57,7 @@ class Claims:
         self._sessions, self._blocks, self._executed = sessions, blocks, executed
         self._rows = ClaimRows()
         self._doubts: PackedMap[int] = PackedMap()
-        self.doubts_ended = 0  # in this process: who watches keys in doubt looks again when it has grown
+        self.doubts_ended = 0  # not replicated; lets a watcher of keys in doubt skip its scan while this is unchanged
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -64,7 +67,7 @@ class Claims:
         return None if row is None else unpacked(key, row)
 
     def read(self, keys: Sequence[int]) -> list[Claim | None]:
-        """As `get` of each."""
+        """Return the claim on each key, or `None`."""
         rows = self._rows.read(keys)
         return [None if row is None else unpacked(key, row) for key, row in zip(keys, rows, strict=True)]
 
@@ -72,7 +75,7 @@ class Claims:
         return (unpacked(key, (word, lower)) for key, word, lower in self._rows.rows())
 
     def of(self, session: int) -> list[Claim]:
-        """The claims that stand under this session, open or closed."""
+        """Return the claims that an open or closed session holds or has put in doubt."""
         own = (unpacked(key, (word, lower)) for key, word, lower in self._rows.rows() if lower >> FLAG_BITS == session)
         return [claim for claim in own if claim.standing()]
 
@@ -83,11 +86,11 @@ class Claims:
         return len(self._doubts)
 
     def within(self, bounds: Sequence[int]) -> list[Claim]:
-        """The entries of the keys in `[first, stop, ...]`."""
+        """Return the claims on the keys within the ranges `[first, stop, ...]`."""
         return [claim for key in self._rows.within(bounds) if (claim := self.get(key)) is not None]
 
     def drop(self, claims: Sequence[Claim]) -> None:
-        """Their keys are final now. In the order of their keys."""
+        """Remove the claims of keys that are being marked as executed. The claims must be sorted by key."""
         if claims:
             self._rows.change([(claim.key, None) for claim in claims])
             for claim in claims:
@@ -100,11 +103,11 @@ class Claims:
             self._end_doubt(claim.key)
 
     def rows(self, keys: Sequence[int]) -> list[Row | None]:
-        """As stored, for the short ways; keys strictly rising."""
+        """Return the packed row of each key, for callers that avoid unpacking. The keys must be strictly ascending."""
         return self._rows.get_all(keys)
 
     def finish(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
-        """Keys of these rows, rising, are final now. -> the few of which more is known than that they were held."""
+        """Remove these rows, sorted by key, as their keys are marked. Return the few claims that had any flag set."""
         held: dict[int, int] = {}
         more: list[Claim] = []
         for key, row in rows:
@@ -121,11 +124,11 @@ class Claims:
         return more
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
-        """Those of `keys` that this open session has claimed for the first time, many at once: to end them is `finish_first`."""
+        """Return those of `keys` that this open session first claimed in a batch. End them with `finish_first`."""
         return self._rows.first_claims(session, keys) if self._sessions.open(session) else {}
 
     def finish_first(self, session: int, keys: Keys) -> None:
-        """`keys` are `first_claims` of this session, and final now."""
+        """Remove claims that `first_claims` returned, after their keys have been marked."""
         self._rows.drop_first(session, keys)
         self._sessions.count_claims(session, -count(keys))
 
@@ -156,7 +159,7 @@ class Claims:
                 raise CommandRefused("malformed claim command")
 
     def _claim_first(self, session: int, keys: Keys) -> bool:
-        """The usual case, for all at once. False: one of them is to be looked at by itself, and nothing was changed."""
+        """Grant a batch of first claims together. Return false and change nothing if the keys must be judged singly."""
         if self._executed.already(keys) or not self._rows.claim_first(session, keys):
             return False
         self._sessions.count_claims(session, count(keys))
@@ -165,15 +168,15 @@ class Claims:
     def _claim_all(self, session: int, keys: Sequence[int], afters: Sequence[int]) -> list[int]:
         answers: list[int] = []
         changes: list[Change] = []
-        left: list[int] = []  # closed sessions that lose a claim
+        left: list[int] = []  # closed sessions whose claims are taken over
         executed = self._executed.among(keys)
         for key, after, row in zip(keys, afters, self._rows.get_all(keys), strict=True):
             if key in executed:
                 answers += (ClaimKind.EXECUTED, 0, 0)
                 continue
-            # above `after` as well: a key without an entry may have failed before, in a run that was not claimed
+            # The attempt must exceed `after` even without an entry, because a run without a claim may have failed.
             attempt = after + 1
-            if row is None:  # by far the most: the short way to what `judge` and `Claim.change` say of it
+            if row is None:  # the usual case, which needs neither `judge` nor `Claim.change`
                 kind = ClaimKind.GO
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
@@ -205,7 +208,7 @@ class Claims:
         return answers
 
     def _end_all(self, session: int, raw: Any, state: ClaimState) -> list[int]:
-        """Only the session that holds the claim ends it, with its own attempt: anything else changes nothing."""
+        """End the claims that match this session and the given attempt, and ignore the other pairs."""
         self._sessions.require_open(session)
         answers: list[int] = []
         changes: list[Change] = []
@@ -265,10 +268,10 @@ class Claims:
         self._doubts.load(parts["doubts"])
         if version == 1:
             self._load_first_version(parts["whys"])
-        self.doubts_ended += 1  # some may have, on the way to this state
+        self.doubts_ended += 1  # the snapshot may include the end of some doubts
 
     def _load_first_version(self, whys: Sequence[bytes]) -> None:
-        """It had three bits below the session, and of a doubt only the reason."""
+        """Convert from version 1, which had three flag bits and stored only the reason of a doubt."""
         rows = [(key, (word, lower >> 3 << FLAG_BITS | lower & 7)) for key, word, lower in self._rows.rows()]
         self._rows.change(rows)
         reasons: PackedMap[int] = PackedMap()

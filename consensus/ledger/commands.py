@@ -1,12 +1,16 @@
-"""The commands of the ledger and their bytes.
+"""The ledger's commands and their encoding.
 
-One Raft entry is `[version, proposer, seq, answered_below, time_ms, [command, ...]]` in msgpack. `proposer` is a random 63-bit number of
-one process life; with `seq` it identifies the entry, so that it can be proposed again when its outcome is unknown. `answered_below`: the
-proposer has seen all answers below that seq. `time_ms` is the proposer's wall clock, for the expiry of unique values and nothing else.
+A Raft entry is `[version, proposer, seq, answered_below, time_ms, [command, ...]]` in msgpack:
 
-A command is `[opcode, ...]`. Keys travel as *runs*, `[first, count, gap, count, gap, count ...]`, each gap counted from the end of the run
-before; (key, number) as *pairs*, `[first, number, gap, number ...]`, keys strictly rising. So 4096 neighbours are a few bytes and 4096
-strangers fit an entry.
+- `proposer` is a random number below 2^63 that identifies one process. Together with `seq` it identifies the entry, so
+  that an entry with an unknown outcome can be proposed again.
+- `answered_below` says that the proposer no longer needs the answers of lower sequence numbers.
+- `time_ms` is the proposer's wall clock, used for timestamps and for expiry, such as that of unique values.
+
+A command is `[opcode, ...]`. Keys are encoded as *runs*, `[first, count, gap, count, ...]`, where each gap is counted
+from the end of the previous run. Keys with a number each are encoded as *pairs*, `[first, number, gap, number, ...]`,
+with strictly ascending keys. 4,096 consecutive keys thus take a few bytes, and 4,096 scattered keys still fit in an
+entry.
 """
 
 from __future__ import annotations
@@ -23,38 +27,38 @@ import msgpack
 from quorate.errors import Refused
 
 VERSION = 2
-ENTRY_BYTES_MAX = 60_000  # below the library's batch of 64 KiB: larger entries would travel in pieces
+ENTRY_BYTES_MAX = 60_000  # below pysyncobj's batch size of 64 KiB, above which it would split an entry
 ATTEMPT_MAX = (1 << 31) - 1  # attempts are packed in 32 bits
-FIRST_FOREIGN_OPCODE = 64  # below: consensus; from here on: tables that another package brings
+FIRST_FOREIGN_OPCODE = 64  # lower opcodes belong to this package, and the rest to custom tables
 
 
-Pairs = tuple[list[int], list[int]]  # keys, and the number of each
+Pairs = tuple[list[int], list[int]]  # the keys, and the number that goes with each key
 
 
 class Opcode(enum.IntEnum):
-    """What stands behind each arrow is the answer; a command that takes no effect is answered by a refusal (refusals.py)."""
+    """The built-in commands. Each comment gives `[arguments] -> answer`; see `refusals.py` for refused commands."""
 
     BARRIER = 0  # [] -> None
-    OPEN_SESSION = 1  # [node, nonce] -> session; closes the node's older one; see sessions.py for the nonce
-    RENEW = 2  # [session] -> how often it was renewed
-    CLOSE_SESSION = 3  # [session] -> None; [session, renewals that were seen] -> whether it is closed by this
+    OPEN_SESSION = 1  # [node, nonce] -> session; closes the node's previous session; see sessions.py for the nonce
+    RENEW = 2  # [session] -> number of renewals so far
+    CLOSE_SESSION = 3  # [session] -> None; [session, expected renewals] -> whether this command closed it
     RESERVE = 4  # [session, count] -> first key
-    EXECUTE = 5  # [session, outcome, runs] -> [late runs, already runs, overtaken runs]; the rest is new
-    EXECUTE_CLAIMED = 6  # [session, outcome, (key, attempt) pairs] -> the same
+    EXECUTE = 5  # [session, outcome, runs] -> [late runs, already runs, overtaken runs]; all other keys are new
+    EXECUTE_CLAIMED = 6  # [session, outcome, (key, attempt) pairs] -> as for EXECUTE
     CLAIM = 7  # [session, (key, after) pairs] -> [kind, attempt, session] for each key, flat
-    RELEASE = 8  # [session, (key, attempt) pairs] -> 1 or 0 for each key: it was this session's claim
+    RELEASE = 8  # [session, (key, attempt) pairs] -> for each key, 1 if this session held the claim, else 0
     FAIL = 9  # [session, (key, attempt) pairs] -> 1 or 0 for each key
-    DOUBT = 10  # [session, why, runs] -> runs of those now in doubt
-    RESOLVE = 11  # [decision, runs] -> runs of those that were in doubt
+    DOUBT = 10  # [session, why, runs] -> runs of the keys that are now in doubt
+    RESOLVE = 11  # [decision, runs] -> runs of the keys that were in doubt
     BIND = 12  # [value, key, until_ms] -> [winning key, confirmed]
     CONFIRM = 13  # [value, key] -> whether this key is bound
     CANCEL = 14  # [runs] -> [kind, session] for each key, flat
-    GROUP = 15  # [before, after] -> after; alone in its entry
-    UNBIND = 16  # [value] -> [the key that has or had it, 0 if none; whether it is free]
-    SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> what the session holds of each
+    GROUP = 15  # [before, after] -> after; must be the only command in its entry
+    UNBIND = 16  # [value] -> [key that owns or owned the value, or 0; whether the value is free]
+    SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
 
 
-KNOWN_TO_ALL = Opcode.GROUP  # the newest one of version 0.1, which does not say what it knows
+KNOWN_TO_ALL = Opcode.GROUP  # the highest opcode of version 0.1, which does not report the opcodes that it supports
 
 
 class Entry(NamedTuple):
@@ -67,7 +71,7 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """Where a command comes from: its proposer, and the proposer's wall clock, which may be wrong."""
+    """The proposer of a command and the proposer's wall clock, which may be wrong."""
 
     proposer: int
     time_ms: int
@@ -82,10 +86,10 @@ class CommandRefused(Refused):
 
 
 class SessionClosed(CommandRefused):
-    """The proposer may send the same call again in its next session."""
+    """The command's session is closed. The proposer may send the same call again in its next session."""
 
     def __init__(self, number: int) -> None:
-        super().__init__(f"session {number} is closed")  # stored, and known by these words to version 0.1
+        super().__init__(f"session {number} is closed")  # never reword: it is stored, and version 0.1 matches it
 
 
 def encode_entry(entry: Entry) -> bytes:
@@ -93,7 +97,7 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Raises `ValueError` for bytes that are no entry, `NewerEntry` for one of a later version."""
+    """Decode an entry. Raise `ValueError` if it is malformed, or `NewerEntry` if it has a later version."""
     try:
         fields = msgpack.unpackb(data, strict_map_key=False)
     except Exception as error:  # msgpack raises several unrelated classes
@@ -112,11 +116,11 @@ def decode_entry(data: bytes) -> Entry:
 
 
 class NewerEntry(Exception):
-    """Written by a newer node: this one cannot know its effect and must stop."""
+    """An entry was written by a newer version. This node cannot apply it and must stop."""
 
 
 def encode_runs(keys: Iterable[int]) -> list[int]:
-    """`keys` in any order; doubled ones count once."""
+    """Encode keys as runs. The keys may be in any order, and duplicates count once."""
     if isinstance(keys, range) and keys.step == 1:
         return [keys.start, len(keys)] if keys else []
     if isinstance(keys, list) and len(keys) < 2:
@@ -138,7 +142,7 @@ def decode_runs(runs: list[int]) -> Iterator[range]:
 
 
 def encode_pairs(pairs: Iterable[tuple[int, int]]) -> list[int]:
-    """In the order of their keys. Raises `ValueError` when one key comes with two numbers."""
+    """Encode pairs in key order. Raise `ValueError` if a key appears with two different numbers."""
     rows = sorted(pairs)
     if not rows:
         return []
@@ -157,7 +161,7 @@ def encode_pairs(pairs: Iterable[tuple[int, int]]) -> list[int]:
 
 
 def parse_runs(runs: Any, *, first_key: int, next_key: int, keys_max: int) -> list[int]:
-    """-> `[first, stop, first, stop ...]`, rising. Raises `CommandRefused`."""
+    """Validate runs and return the ascending bounds `[first, stop, first, stop, ...]`, or raise `CommandRefused`."""
     if not isinstance(runs, list) or len(runs) % 2 or not _whole_numbers(runs):
         raise CommandRefused("malformed runs of keys")
     if not runs:
@@ -170,10 +174,10 @@ def parse_runs(runs: Any, *, first_key: int, next_key: int, keys_max: int) -> li
 
 
 def parse_pairs(pairs: Any, *, first_key: int, next_key: int, keys_max: int) -> Pairs:
-    """Keys strictly rising. Raises `CommandRefused`."""
+    """Validate pairs and return their strictly ascending keys and their numbers, or raise `CommandRefused`."""
     match pairs:
         case [int(key), int(number)] if first_key <= key < next_key and 0 <= number <= ATTEMPT_MAX:
-            return [key], [number]  # most commands by far
+            return [key], [number]  # the usual case
     if not isinstance(pairs, list) or len(pairs) % 2 or not _whole_numbers(pairs):
         raise CommandRefused("malformed pairs of keys and numbers")
     if not pairs:

@@ -1,7 +1,8 @@
-"""The executed set: which keys are final, and with which outcome. It only grows; nothing expires.
+"""The set of executed keys and their outcomes. It only grows, and nothing expires.
 
-Keys done are the many: one sharded bitmap holds all executed keys. Each other outcome has a bitmap of its own beside it, so that a
-million cancelled keys cost bits, not objects. Which command may mark what is decided in `marks.py`.
+One sharded bitmap holds all executed keys. Most keys end as `DONE`, so only the other outcomes have an additional
+bitmap each. A million cancelled keys thus cost bits rather than objects. `marks.py` decides which keys a command may
+mark.
 """
 
 from __future__ import annotations
@@ -38,10 +39,10 @@ OTHERS = tuple(outcome for outcome in Outcome if outcome is not Outcome.DONE)
 
 
 class Executed:
-    """`in`, `len`, `found` and `outcome` may be asked by any thread: each is a few atomic steps on sets that only grow."""
+    """The executed keys. Any thread may use `in`, `len`, `found` and `outcome`, because the sets only grow."""
 
     name = "executed"
-    version = 2  # 1: no expired keys
+    version = 2  # version 1 had no `EXPIRED` outcome
     opcodes = ()
 
     def __init__(self) -> None:
@@ -64,11 +65,14 @@ class Executed:
         return {Outcome.DONE: len(self._all) - sum(others.values()), **others}
 
     def found(self, keys: Sequence[int]) -> set[int]:
-        """Those of `keys` that are executed; by any thread."""
+        """Return those of `keys` that have been executed. Any thread may call this."""
         return self._all.found(keys) if keys else set()
 
     def tally(self, bounds: Sequence[int]) -> tuple[dict[Outcome, int], list[int]]:
-        """Of the keys in `[first, stop, ...]`, rising: how many ended how, and those that did not; by any thread."""
+        """Return the count per outcome and the keys not executed, within the ascending ranges `[first, stop, ...]`.
+
+        Any thread may call this.
+        """
         keys = split(bounds)
         ended = self._all.common(keys)
         others = {outcome: count(marked.common(ended)) for outcome, marked in self._others.items()}
@@ -76,7 +80,7 @@ class Executed:
         return {Outcome.DONE: done, **others}, listed(without(keys, ended))
 
     def among(self, keys: Sequence[int]) -> set[int]:
-        """As `found`, the cheapest way for few and for many."""
+        """Return the same result as `found`, by the cheapest method for this number of keys."""
         if len(keys) <= FEW_KEYS:
             return {key for key in keys if key in self._all}
         return self._all.found(keys)
@@ -85,11 +89,11 @@ class Executed:
         return self._all.common(keys)
 
     def mark(self, keys: Keys, outcome: Outcome) -> Keys:
-        """Those that were not executed before take this outcome; -> those that were and keep theirs."""
+        """Mark keys with this outcome. Return the keys that were already executed, which keep their outcome."""
         already = self._all.common(keys)
         fresh = without(keys, already) if already else keys
         if outcome is not Outcome.DONE:
-            self._others[outcome].add(fresh)  # before the key shows as executed: no reader sees another outcome
+            self._others[outcome].add(fresh)  # first, so that no concurrent reader sees the key as DONE
         self._all.add(fresh)
         return already
 

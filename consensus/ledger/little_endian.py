@@ -1,4 +1,4 @@
-"""Arrays of whole numbers as bytes of one order on every machine (pure)."""
+"""Converts integer arrays to and from little-endian bytes on any machine (pure)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def to_bytes(numbers: array[int]) -> bytes:
 
 
 def from_bytes(typecode: str, data: bytes) -> array[int]:
-    """Raises `ValueError` when `data` is no whole count of numbers."""
+    """Decode an array. Raise `ValueError` if the length of `data` is not a multiple of the item size."""
     numbers = array(typecode)
     numbers.frombytes(data)
     if sys.byteorder == "big":

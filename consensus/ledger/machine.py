@@ -1,8 +1,9 @@
-"""The replicated ledger: a deterministic machine over entries, hosting tables. No clock, no chance, no I/O.
+"""The replicated state machine, which applies log entries to the ledger's tables. It uses no clock, randomness or I/O.
 
-An entry takes effect at most once and only within the life of its proposer (`sessions.py`); a repeat is given the stored answers. A
-command that is unknown, malformed or not allowed is answered with a refusal and changes nothing. The rolling hash covers term, bytes
-and answers of every entry: nodes with equal history and equal machines, and only those, show equal hashes.
+An entry takes effect at most once, and only while its proposer is the current process of its node (`sessions.py`). A
+repeated entry gets the stored answers. An unknown, malformed or invalid command is refused and changes nothing. A
+rolling hash covers the term, bytes and answers of every entry, so two nodes have equal hashes only if they applied the
+same entries with the same results.
 """
 
 from __future__ import annotations
@@ -27,12 +28,15 @@ from quorate.consensus.ledger.table import Context, Table
 
 FORMAT_VERSION = 2
 HASH_BYTES = 16
-HEAD, END = "ledger", "end"  # the first and the last section
+HEAD, END = "ledger", "end"  # the names of a snapshot's first and last sections
 
 
 class Applied(NamedTuple):
-    """`answers`: one a command, plain data or a refusal. None: no effect now; the entry's seq is settled, or its
-    proposer is not the current life of a node."""
+    """The result of applying one entry.
+
+    `answers` has one item per command, either plain data or a refusal. It is `None` if the entry was ignored, because
+    its sequence number is settled or its proposer is not the current process of a node.
+    """
 
     proposer: int
     seq: int
@@ -40,7 +44,11 @@ class Applied(NamedTuple):
 
 
 class LedgerMachine:
-    """One thread applies, freezes and loads. Others may read `hash` and, of the tables, what their classes name."""
+    """The ledger's tables and the hash of their history.
+
+    One thread applies, freezes and loads. Other threads may read `hash`, and use the members that each table documents
+    as thread-safe.
+    """
 
     def __init__(self, tables: Sequence[Table] = ()) -> None:
         self.sessions = Sessions()
@@ -73,7 +81,7 @@ class LedgerMachine:
         return max([table.protocol_min for table in self._restricting], default=0)
 
     def apply(self, data: bytes, term: int) -> Applied:
-        """Bytes that are no entry change nothing but the hash, on every node alike. Raises `NewerEntry` only."""
+        """Apply one entry. A malformed entry changes only the hash, on every node. Only `NewerEntry` is raised."""
         try:
             entry = decode_entry(data)
         except ValueError:
@@ -83,24 +91,24 @@ class LedgerMachine:
         return Applied(entry.proposer, entry.seq, answers)
 
     def knows(self, proposer: int, seq: int) -> bool:
-        """This entry was applied or is settled: its commands will take no further effect."""
+        """Return whether this entry has been applied or settled, so that its commands can have no further effect."""
         life = self.sessions.life_of(proposer)
         return life is not None and (seq in life.answers or seq < life.answered_below)
 
     def stored_answers(self, proposer: int) -> dict[int, list[Any]]:
-        """What this proposer has not yet confirmed to have seen; ends its calls after a snapshot was installed."""
+        """Return a proposer's stored answers by sequence number, to end its calls after a snapshot is installed."""
         life = self.sessions.life_of(proposer)
         return {} if life is None else {seq: unpack_answers(packed) for seq, packed in life.answers.items()}
 
     def freeze(self) -> Iterator[tuple[str, bytes]]:
-        """The state as of this call, in sections made as they are asked for, by any thread, while entries are applied."""
+        """Capture the state and return its sections. Any thread may iterate over them while entries are applied."""
         tables = {name: table for name, table in self._tables.items() if not getattr(table, "is_unused", False)}
         versions = {name: table.version for name, table in tables.items()}
         head = bytes(msgpack.packb([FORMAT_VERSION, self.hash, versions]))
         return _sections(head, [(name, table.freeze()) for name, table in tables.items()])
 
     def load(self, sections: Iterable[tuple[str, bytes]]) -> None:
-        """Raises `ValueError` with a sentence; then this machine is worth nothing any more."""
+        """Replace the state with a snapshot's. After a `ValueError`, the machine is unusable."""
         pieces: dict[str, list[bytes]] = {HEAD: [], END: [], **{name: [] for name in self._tables}}
         for section, data in sections:
             name = section.partition(".")[0]
@@ -113,7 +121,7 @@ class LedgerMachine:
                 table.load(pieces[name], versions.get(name, 0))
             except ValueError:
                 raise
-            except Exception as error:  # what unpacking of foreign bytes may raise
+            except Exception as error:  # decoding unexpected bytes can raise almost anything
                 raise ValueError(f"table {name!r} of the snapshot cannot be read: {error!r}") from error
         self.hash = state_hash
 
@@ -178,7 +186,7 @@ class LedgerMachine:
 
 
 def _without_sentences(answers: list[Any] | None, packed: bytes) -> bytes:
-    """For the hash: that a command was refused, not in which words, as these may differ between neighbouring versions."""
+    """Return the answers for the hash, without the messages of refusals, which may differ between versions."""
     if answers is None or not any(isinstance(answer, dict) for answer in answers):
         return packed
     return bytes(msgpack.packb(["refused" if isinstance(answer, dict) else [answer] for answer in answers]))

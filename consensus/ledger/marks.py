@@ -1,7 +1,8 @@
-"""Marks: the commands that make keys final, `execute` and `cancel`, and the list of possible double effects.
+"""The commands that mark keys as executed, `execute` and `cancel`, and the list of possible double effects.
 
-A mark of a closed session is *late*, and truth while nobody else has claimed the key since. After that it is *overtaken*: not marked, as
-the new holder checks and decides, but counted and listed as a possible double effect.
+A mark from a closed session is *late*. It is accepted unless the key has been claimed again since. In that case the
+mark is *overtaken*: the key stays unmarked, because the new holder's check decides, and the ledger records a possible
+double effect.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from quorate.consensus.ledger.sessions import Sessions
 from quorate.consensus.ledger.sharded_bitmap import Keys, count, has, listed, split, without
 from quorate.consensus.ledger.table import Context
 
-DOUBLE_EFFECTS_KEPT = 1000  # the newest, for people; all are counted
-WINNERS_KEPT = 10_000  # keys that were taken over, then marked: a later mark of another attempt is told by them
+DOUBLE_EFFECTS_KEPT = 1000  # the newest are kept for operators, but all are counted
+WINNERS_KEPT = 10_000  # keys marked after a takeover, remembered to detect a later mark from another attempt
 
 
 class CancelKind(enum.IntEnum):
@@ -67,20 +68,20 @@ class _Winner(NamedTuple):
 
 
 class Marks:
-    """`double_effects` and `double_effect_count` may be asked by any thread."""
+    """The table that applies marks. Any thread may use `double_effects` and `double_effect_count`."""
 
     name = "marks"
-    version = 2  # 1 did not tell by whom, and when
+    version = 2  # version 1 did not record the other claim or the time of a double effect
     opcodes = (Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED, Opcode.CANCEL)
 
     def __init__(self, sessions: Sessions, executed: Executed, claims: Claims) -> None:
         self._sessions, self._executed, self._claims = sessions, executed, claims
         self.double_effect_count = 0
         self._double_effects: dict[tuple[int, int, int], DoubleEffect] = {}  # by key, session, attempt
-        self._winners: dict[int, _Winner] = {}  # key that was taken over, or resolved -> the claim that marked it
+        self._winners: dict[int, _Winner] = {}  # the claim that marked each recovered or resolved key
 
     def double_effects(self) -> list[DoubleEffect]:
-        """The oldest first."""
+        """Return the recorded double effects, oldest first."""
         return list(self._double_effects.values())
 
     def apply(self, command: list[Any], context: Context) -> Any:
@@ -98,7 +99,7 @@ class Marks:
                 raise CommandRefused("malformed execute or cancel")
 
     def _execute(self, session: int, outcome: Outcome, bounds: list[int], time_ms: int) -> list[Any]:
-        """Keys that ran without a claim, or whose attempt nobody needs to know: the fast path, runs all the way."""
+        """Mark keys that come without an attempt number. This is the fast path, and it works on whole ranges."""
         late = not self._sessions.open(session)
         entries = self._claims.within(bounds)
         taken = [entry for entry in entries if entry.session != session] if late else []
@@ -116,14 +117,14 @@ class Marks:
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
     ) -> list[Any]:
-        """(key, attempt) names one claim: its mark counts whichever session of the node brings it."""
+        """Mark claimed keys. A `(key, attempt)` pair identifies the claim, so a later session may report it."""
         first: Keys = {}
-        if keys and attempts.count(1) == len(keys):  # nearly always, and nearly all of them are found
+        if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
             first = self._claims.first_claims(session, keys)
         if first:
             others = [key for key in keys if not has(first, key)] if count(first) < len(keys) else []
             answer = self._execute_others(session, outcome, others, [1] * len(others), time_ms)
-            self._executed.mark(first, outcome)  # before its claim is gone: no reader sees a key with neither
+            self._executed.mark(first, outcome)  # before the claim is removed, so that one of the two always exists
             self._claims.finish_first(session, first)
             return answer
         return self._execute_others(session, outcome, keys, attempts, time_ms)
@@ -171,7 +172,7 @@ class Marks:
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
-        """Only what nobody has claimed; an ended or released entry waits for a claim, so it can be cancelled."""
+        """Cancel the keys that are not claimed. A key with an ended or released claim counts as not claimed."""
         keys = listed(split(bounds))
         entries = {entry.key: entry for entry in self._claims.within(bounds)}
         answers: list[int] = []
@@ -192,7 +193,7 @@ class Marks:
 
     def _record(self, doubles: list[DoubleEffect]) -> None:
         for double in doubles:
-            if double[:3] not in self._double_effects:  # a repeated call is one effect
+            if double[:3] not in self._double_effects:  # a repeated call counts once
                 self.double_effect_count += 1
                 self._double_effects[double[:3]] = double
         while len(self._double_effects) > DOUBLE_EFFECTS_KEPT:
@@ -223,7 +224,7 @@ def _outcome(name: str) -> Outcome:
 
 
 def _less(bounds: list[int], keys: list[int]) -> list[int]:
-    """The runs of `bounds` without `keys`, which lie in them, rising."""
+    """Return the ranges in `bounds` without `keys`, which must be ascending and lie within those ranges."""
     left: list[int] = []
     rest = iter(keys)
     key = next(rest, None)

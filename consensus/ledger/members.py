@@ -1,4 +1,4 @@
-"""Members: the nodes of the group, as the last applied change says. Whether a change may be made is judged by the leader and by Raft."""
+"""The table that stores the members as of the last applied change. The leader validates changes before logging them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MEMBERS_MAX = 31
 
 
 class Members:
-    """`nodes`, sorted, may be read by any thread; () until the first change: then the founders are the group."""
+    """The sorted members in `nodes`, which any thread may read. It is empty until the first membership change."""
 
     name = "members"
     version = 1

@@ -1,8 +1,9 @@
-"""A map of text or numbers to small msgpack values, packed: many shards, each one immutable bytes object.
+"""A compact map from strings or integers to small msgpack values, stored in immutable shards.
 
-A shard is the msgpack of a small dict. It is unpacked to be read and packed again to be changed, some microseconds while it has few
-entries; 2^16 shards hold a million with about 15 each, 60 to 80 bytes an entry where dicts of tuples take 250. As a shard is never
-changed in place, a frozen state is a copy of the table of shards, and any thread may read.
+Each shard is a small dict packed with msgpack. Every read unpacks it and every change packs it again, which takes
+microseconds for a few entries. The 2^16 shards hold a million entries at about 15 per shard and 60 to 80 bytes per
+entry, where a dict of tuples takes 250. Shards are never mutated, so freezing copies only the dict of shards, and any
+thread may read.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ Key = TypeVar("Key", str, int)
 
 
 def shard_of(key: str | int) -> int:
-    """The same in all processes, unlike `hash`."""
+    """Return the shard number of a key. Unlike `hash`, it is the same in every process."""
     return crc32(key.encode() if isinstance(key, str) else key.to_bytes(8, "big")) % SHARDS
 
 
@@ -36,7 +37,7 @@ class PackedMap(Generic[Key]):
         return self._count
 
     def get(self, key: Key) -> Any:
-        """None when it is not there."""
+        """Return the value of a key, or `None` if it is missing."""
         return self.shard(shard_of(key)).get(key)
 
     def put(self, key: Key, value: Any) -> None:
@@ -57,12 +58,12 @@ class PackedMap(Generic[Key]):
                 del self._shards[number]
 
     def shard(self, number: int) -> dict[Key, Any]:
-        """A copy; any thread."""
+        """Return an unpacked copy of a shard. Any thread may call this."""
         data = self._shards.get(number)
         return {} if data is None else msgpack.unpackb(data, strict_map_key=False)
 
     def items(self) -> Iterator[tuple[Key, Any]]:
-        """All, as of the first step; any thread."""
+        """Yield all items as of the start of the iteration. Any thread may call this."""
         for data in list(self._shards.values()):
             yield from msgpack.unpackb(data, strict_map_key=False).items()
 
@@ -78,7 +79,7 @@ class PackedMap(Generic[Key]):
 def _pieces(shards: dict[int, bytes]) -> Iterator[bytes]:
     piece: list[tuple[int, bytes]] = []
     size = 0
-    for number, data in shards.items():  # in the order of the commands that made them: alike on all nodes
+    for number, data in shards.items():  # insertion order follows the log, so it is the same on all nodes
         piece.append((number, data))
         size += len(data)
         if size >= PIECE_BYTES or len(piece) >= PIECE_SHARDS:

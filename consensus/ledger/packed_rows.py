@@ -1,8 +1,11 @@
-"""Rows of three 64-bit numbers, (key, a, b), sorted by key, in about 26 bytes each: a bad hour can leave a million of them.
+"""A compact sorted table of `(key, a, b)` rows of 64-bit integers.
 
-A list of chunks of at most 512 rows; a chunk is two arrays and is never changed once it stands in the list: a change makes new arrays
-(4 and 8 kB are copied in a microsecond). So a frozen state is a copy of the list, and other threads may read a chunk at any time.
-A dict of objects would take 200 bytes a row, one large array would move megabytes at each insert.
+An outage can leave a million rows, so each takes only about 26 bytes. A dict of objects would take 200 bytes per row,
+and one large array would move megabytes on each insert.
+
+The rows are stored in a list of chunks, each with two arrays and at most 512 rows. A chunk in the list is never
+mutated: a change copies its arrays (4 and 8 kB, about a microsecond). Freezing therefore copies only the list, and
+other threads may read a chunk at any time.
 """
 
 from __future__ import annotations
@@ -17,8 +20,8 @@ import msgpack
 from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
 
 CHUNK_ROWS_MAX = 512
-CHUNK_ROWS_FILLED = 384  # what a chunk that is split or loaded gets: room for the next inserts
-CHUNK_ROWS_MIN = 128  # smaller ones join a neighbour, so that many removals leave no heap of tiny chunks
+CHUNK_ROWS_FILLED = 384  # the size after a split or load, which leaves space for inserts
+CHUNK_ROWS_MIN = 128  # smaller chunks are merged with a neighbor, so that removals do not leave many tiny ones
 PIECE_CHUNKS = 16
 
 Row = tuple[int, int]
@@ -27,7 +30,7 @@ Change = tuple[int, Row | None]
 
 class Chunk(NamedTuple):
     keys: array[int]
-    values: array[int]  # a and b of each key in turn
+    values: array[int]  # a and b of each key, interleaved
 
 
 class PackedRows:
@@ -42,13 +45,13 @@ class PackedRows:
         return self._count
 
     def copy(self) -> PackedRows:
-        """It shares the chunks, as they never change: some microseconds for a million rows."""
+        """Return a copy that shares the immutable chunks. This takes microseconds for a million rows."""
         other = PackedRows()
         other._chunks, other._firsts, other._count = list(self._chunks), list(self._firsts), self._count
         return other
 
     def get(self, key: int) -> Row | None:
-        """On the thread that changes the rows; others: `read`."""
+        """Return the row of a key, or `None`. Only the writing thread may call this; other threads use `read`."""
         at = bisect_right(self._firsts, key) - 1
         if at < 0:
             return None
@@ -59,7 +62,7 @@ class PackedRows:
         return values[2 * place], values[2 * place + 1]
 
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
-        """`get` of each; keys strictly rising, so that each is looked for behind the one before."""
+        """Return the row of each key. The keys must be strictly ascending, because each search resumes the last."""
         found: list[Row | None] = []
         stored, values, place, end = array("Q"), array("Q"), 0, -1  # end: first key of the next chunk
         for key in keys:
@@ -75,7 +78,10 @@ class PackedRows:
         return found
 
     def read(self, keys: Sequence[int]) -> list[Row | None]:
-        """As `get` of each, all as of one moment; any thread. Copies the list of chunks: some microseconds for a million rows."""
+        """Return the row of each key from one consistent state. Any thread may call this.
+
+        It copies the list of chunks, which takes microseconds for a million rows.
+        """
         chunks = list(self._chunks)
         found: list[Row | None] = []
         for key in keys:
@@ -90,7 +96,7 @@ class PackedRows:
         return found
 
     def within(self, first: int, stop: int) -> list[int]:
-        """The keys from `first` to below `stop`."""
+        """Return the stored keys in `range(first, stop)`."""
         found: list[int] = []
         at = max(bisect_right(self._firsts, first) - 1, 0)
         while at < len(self._chunks) and self._firsts[at] < stop:
@@ -108,7 +114,7 @@ class PackedRows:
         return False
 
     def change(self, changes: Sequence[Change]) -> None:
-        """Puts each row, or removes it when it is None; keys strictly rising."""
+        """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
         at_change = 0
         while at_change < len(changes):
             at = max(bisect_right(self._firsts, changes[at_change][0]) - 1, 0)
@@ -125,7 +131,7 @@ class PackedRows:
             self._put(at, keys, values)
 
     def rows(self) -> Iterator[tuple[int, int, int]]:
-        """All (key, a, b) as of the first step; any thread."""
+        """Yield every `(key, a, b)` as of the start of the iteration. Any thread may call this."""
         for keys, values in list(self._chunks):
             yield from zip(keys, values[::2], values[1::2], strict=True)
 
@@ -144,11 +150,11 @@ class PackedRows:
         self._chunks = chunks
 
     def _put(self, at: int, keys: array[int], values: array[int]) -> None:
-        """In place of chunk `at`; joined with a neighbour when small, cut when large, gone when empty."""
+        """Replace chunk `at`. Merge it with a neighbor if it is small, split it if large, and remove it if empty."""
         count = len(keys)
         chunks = len(self._chunks)
         if chunks and 0 < count <= CHUNK_ROWS_MAX and (count >= CHUNK_ROWS_MIN or chunks == 1):
-            self._chunks[at], self._firsts[at] = Chunk(keys, values), keys[0]  # by far the most changes
+            self._chunks[at], self._firsts[at] = Chunk(keys, values), keys[0]  # the usual case
             return
         end = at + 1
         if count < CHUNK_ROWS_MIN:
@@ -171,7 +177,7 @@ def _first(chunk: Chunk) -> int:
 
 
 def _change(keys: array[int], values: array[int], key: int, row: Row | None) -> None:
-    if row is not None and (not keys or key > keys[-1]):  # the usual case: keys are handed out rising
+    if row is not None and (not keys or key > keys[-1]):  # the usual case, since keys are allocated in order
         keys.append(key)
         values.extend(row)
         return

@@ -1,7 +1,8 @@
-"""A refusal among the answers of the ledger: `{"refused": sentence}`, with a `code` if programs react to it. The sentence is for people.
+"""Encodes a refused command's answer as `{"refused": message}`, with a `code` if programs must react to it.
 
-Codes are not stored. A replica forgets stored answers by their size, and all replicas must forget the same, so the bytes stay those of
-version 0.1, which had sentences only and looks for their last words. Who reads a stored answer gets the code back from the sentence.
+Codes are not stored, but derived from the message when a stored answer is read. Replicas discard stored answers based
+on their size and must all discard the same ones. The stored bytes therefore stay those of version 0.1, which has no
+codes and matches the end of the message.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ class RefusalCode(enum.StrEnum):
     SESSION_CLOSED = "session-closed"
 
 
-STORED_WORDS = {RefusalCode.SESSION_CLOSED: "is closed"}  # with which the stored sentence ends
+STORED_WORDS = {RefusalCode.SESSION_CLOSED: "is closed"}  # the suffix of the stored message
 
 
 def refused(reason: CommandRefused) -> dict[str, str]:
@@ -38,7 +39,7 @@ def pack_answers(answers: list[Any]) -> bytes:
 
 
 def unpack_answers(packed: bytes) -> list[Any]:
-    """Tables of embedding programs may answer with maps of numbers."""
+    """Decode stored answers and restore their codes. Answers of custom tables may be maps with integer keys."""
     return [_with_code(answer) for answer in msgpack.unpackb(packed, strict_map_key=False)]
 
 

@@ -1,16 +1,19 @@
-"""Sessions, and the process life of each node whose entries may take effect.
+"""The table of sessions, which also tracks the one process per node whose entries may take effect.
 
-A *session* is open until `close_session` or until its node opens the next; a closed one is kept only while claims still stand under it,
-for people to see: a number below the next one that is not in the table is closed.
+A *session* is open until `close_session`, or until its node opens the next one. A closed session is kept only while it
+has claims, so that operators can see it. Any other number below `next_session` that is not in the table is closed.
 
-A *life* is one process of a node, known by its proposer number. Entries of a proposer that is not the current life of a node take no
-effect, so that nothing of a former life can act after a newer one opened its session, however late it arrives. Forbidden proposers need
-no list that would grow with every restart: a new life is let in by `open_session(node, nonce)` alone, and only when the nonce is one
-above the newest of that node. The proposer computes it from its own replica (`next_nonce`); had it read an old state, it is not let in,
-sees the newer nonce when that is applied, and asks again. A late `open_session` of a former life carries a nonce that was used up. An
-entry that came before its life's `open_session` is settled by it and stays without effect: so let no call leave before the first session.
+A *life* is one process of a node, identified by its proposer number. Only entries from a node's current life take
+effect, so an earlier process cannot act after a newer one has opened its session, however late its entries arrive.
 
-A life also keeps the answers that its proposer has not seen, so that an entry proposed twice has one effect and one answer.
+A nonce avoids the need for an ever-growing list of old proposers. A new life is admitted only by
+`open_session(node, nonce)`, with a nonce that is one above the node's latest. The proposer takes the nonce from its own
+replica (`next_nonce`). If that replica was outdated, the proposer is not admitted and tries again with the newer nonce.
+A late `open_session` from an earlier life has a nonce that is already used. Entries that precede a life's
+`open_session` never take effect, so a proposer must send no other call before its first session is open.
+
+A life also stores the answers that its proposer may still need, so that an entry that is proposed twice has one effect
+and one answer.
 """
 
 from __future__ import annotations
@@ -24,15 +27,18 @@ import msgpack
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, Origin, SessionClosed
 
 NODE_CHARACTERS_MAX = 255
-# Of one life. While its proposer keeps an unknown entry to repeat, all later answers are kept as well: some 30 s of heavy load. Beyond
-# that the oldest is settled: it takes no effect any more, and its repeat is told nothing.
+# Limits per life. While a proposer keeps an entry with an unknown outcome, all later answers are stored too; the limits
+# cover about 30 s of heavy load. Beyond them the oldest entry is settled: repeating it has no effect and no answer.
 STORED_ANSWERS_MAX = 16_384
 STORED_BYTES_MAX = 8 << 20
 
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """`renewals` only counts; leases are judged by the leader's own clock. `claims`: how many stand under it."""
+    """One session. `renewals` is only a counter, because the leader times leases on its own clock.
+
+    `claims` is the number of the session's claims that are held or in doubt.
+    """
 
     node: str
     nonce: int
@@ -43,7 +49,11 @@ class Session:
 
 @dataclass(slots=True, kw_only=True)
 class Life:
-    """`answers`: seq -> packed answers that the proposer may still ask for. All others below `answered_below` are settled."""
+    """One process of a node.
+
+    `answers` maps sequence numbers to the packed answers that the proposer may still ask for. All other sequence
+    numbers below `answered_below` are *settled*: their entries are ignored.
+    """
 
     node: str
     nonce: int
@@ -73,7 +83,7 @@ class Life:
 
 
 class Sessions:
-    """One thread applies; `open`, `items` and `next_session` may be asked by any."""
+    """The sessions and lives. One thread applies commands; any thread may use `open`, `items` and `next_session`."""
 
     name = "sessions"
     version = 1
@@ -90,14 +100,14 @@ class Sessions:
         return session is not None and session.open
 
     def items(self) -> list[tuple[int, Session]]:
-        """Open sessions, and closed ones under which claims still stand."""
+        """Return the open sessions, and the closed sessions that still have claims."""
         return list(self._sessions.items())
 
     def closed_with_claims(self) -> list[int]:
         return [number for number, session in self.items() if not session.open]
 
     def next_nonce(self, node: str) -> int:
-        """What this node's next `open_session` must carry."""
+        """Return the nonce that this node's next `open_session` must have."""
         life = self._lives.get(node)
         return 1 if life is None else life.nonce + 1
 
@@ -105,7 +115,7 @@ class Sessions:
         return self._by_proposer.get(proposer)
 
     def admit(self, proposer: int, seq: int, commands: list[Any]) -> Life | None:
-        """The life of an unknown proposer, if its entry opens a session by right; the command itself follows."""
+        """Create a life for an unknown proposer if its entry has a valid `open_session`, which is applied afterward."""
         for command in commands:
             match command:
                 case [Opcode.OPEN_SESSION, str(node), int(nonce)] if self._may_open(node, nonce):
@@ -124,7 +134,7 @@ class Sessions:
             raise SessionClosed(number)
 
     def require_known(self, number: int) -> None:
-        """0 stands for "no session": calls of a node that has none just now."""
+        """Refuse a session number that was never issued. 0 is allowed, for calls from a node without a session."""
         if not 0 <= number < self.next_session:
             raise CommandRefused(f"session {number} was never opened")
 
@@ -143,10 +153,10 @@ class Sessions:
                 session = self._sessions[number]
                 session.renewals += 1
                 return session.renewals
-            case [Opcode.CLOSE_SESSION, int(number), int(renewals)]:  # by the leader, for silence
+            case [Opcode.CLOSE_SESSION, int(number), int(renewals)]:  # from the leader, for an expired lease
                 self.require_known(number)
                 is_silent = self.open(number) and self._sessions[number].renewals == renewals
-                if is_silent:  # else it was renewed while this was on its way
+                if is_silent:  # otherwise it is closed, or was renewed after the leader proposed this
                     self._close(number)
                 return is_silent
             case [Opcode.CLOSE_SESSION, int(number)]:
@@ -164,7 +174,7 @@ class Sessions:
         if node != life.node:
             raise CommandRefused(f"this process speaks for {life.node}, not for {node[:NODE_CHARACTERS_MAX]}")
         if nonce == life.nonce and self.open(life.session):
-            return life.session  # asked twice in one life: the same session
+            return life.session  # a repeated request gets the same session
         if nonce != life.nonce + 1:
             raise CommandRefused(f"nonce {nonce} of {node}: the next is {life.nonce + 1}")
         self._close(life.session)

@@ -1,13 +1,13 @@
-"""A set of 63-bit keys in shards of 2^26, so that no single step on it takes long.
+"""A set of 63-bit keys, split into shards of 2^26 keys so that no single operation takes long.
 
-pyroaring holds the interpreter's lock during a call. Over one 64-bit bitmap a copy of a billion keys takes 0.8 s; so does, nearly, one
-shard per 2^32 keys, as dense keys all lie in the first (measured, half full: copy 95 ms, optimise and write 158 ms). A shard of 2^26 keys
-takes 6 and 9 ms at its worst and far less than one when dense.
+pyroaring holds the GIL during each call. Copying one 64-bit bitmap of a billion keys takes 0.8 s. Shards of 2^32 keys
+hardly help, because dense keys all fall into the first one (half full, it takes 95 ms to copy and 158 ms to optimize
+and serialize). A shard of 2^26 keys takes at most 6 and 9 ms, and far less than 1 ms when it is dense.
 
-A shard of few keys is a sorted array: a million keys strewn over 10^12 take 6 bytes each, where bitmaps, with a container of its own for
-nearly each key, take 77. Arrays are replaced at each change, never changed.
+A shard with few keys is a sorted array, which is replaced on each change. A million keys scattered over 10^12 then take
+6 bytes each. Bitmaps would take 77, because nearly every key needs its own container.
 
-Freezing is copy-on-write: after `freeze` no bitmap may be changed in place until it was copied once. `in` may be asked by any thread.
+Freezing is copy-on-write: after `freeze`, each bitmap is copied before its first change. Any thread may use `in`.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
 SHARD_BITS = 26
 SHARD_KEYS = 1 << SHARD_BITS
 MASK = SHARD_KEYS - 1
-PIECE_BYTES = 64 * 1024  # a piece of a snapshot ends at this size or number of shards, whichever comes first
+PIECE_BYTES = 64 * 1024  # a snapshot piece ends at this size or at PIECE_SHARDS shards, whichever comes first
 PIECE_SHARDS = 256
 
-SPARSE_KEYS_MAX = 2048  # of a shard that is an array: 8 kB, replaced in a microsecond or two
-FEW_KEYS = 8  # below, one by one is faster than through a bitmap
+SPARSE_KEYS_MAX = 2048  # limit for a shard stored as an array: 8 kB, copied in a microsecond or two
+FEW_KEYS = 8  # up to this many keys, handling them singly is faster than building a bitmap
 
-Shard: TypeAlias = "BitMap | array[int]"  # low bits of the keys; as an array of 32-bit numbers, rising
+Shard: TypeAlias = "BitMap | array[int]"  # the keys' low bits; an array holds ascending 32-bit integers
 Keys = dict[int, BitMap]  # shard number -> keys within the shard
 
 
 def split(bounds: Sequence[int]) -> Keys:
-    """`[first, stop, first, stop ...]`, rising, cut into shards."""
+    """Convert the ascending ranges `[first, stop, first, stop, ...]` to one bitmap per shard."""
     if not bounds:
         return {}
     if bounds[0] >> SHARD_BITS == (bounds[-1] - 1) >> SHARD_BITS:
@@ -64,7 +64,7 @@ def _within_shard(bounds: Sequence[int], base: int) -> BitMap:
 
 
 def gathered(keys: Sequence[int]) -> Keys:
-    """In any order, at least one."""
+    """Convert keys to one bitmap per shard. They may be in any order, but there must be at least one."""
     first, last = min(keys) >> SHARD_BITS, max(keys) >> SHARD_BITS
     if first == last:
         base = first << SHARD_BITS
@@ -76,7 +76,7 @@ def gathered(keys: Sequence[int]) -> Keys:
 
 
 def listed(keys: Keys) -> list[int]:
-    """Rising, as `split` saw them."""
+    """Return the full keys in ascending order."""
     return [(number << SHARD_BITS) + low for number in sorted(keys) for low in keys[number]]
 
 
@@ -109,7 +109,7 @@ class ShardedBitmap:
 
     def __init__(self) -> None:
         self._shards: dict[int, Shard] = {}
-        self._own: set[int] = set()  # bitmaps that no frozen state refers to: they may be changed in place
+        self._own: set[int] = set()  # shards that no frozen state shares, which may be changed in place
         self._count = 0
 
     def __contains__(self, key: int) -> bool:
@@ -120,7 +120,7 @@ class ShardedBitmap:
         return self._count
 
     def common(self, keys: Keys) -> Keys:
-        """Those of `keys` that are in the set."""
+        """Return those of `keys` that are in the set."""
         found: Keys = {}
         for number, part in keys.items():
             shard = self._shards.get(number)
@@ -134,11 +134,11 @@ class ShardedBitmap:
         return found
 
     def found(self, keys: Sequence[int]) -> set[int]:
-        """Those of `keys`, in any order, that are in the set: for many a tenth of the cost of asking one by one."""
+        """Return those of `keys`, in any order, that are in the set. For many keys, this is 10x faster than `in`."""
         return set(listed(self.common(gathered(keys))))
 
     def add(self, keys: Keys) -> None:
-        """`keys` must not be in the set yet."""
+        """Add keys, none of which may be in the set yet."""
         for number, part in keys.items():
             shard = self._shards.get(number)
             if isinstance(shard, BitMap):
@@ -191,7 +191,7 @@ def _pieces(shards: dict[int, Shard]) -> Iterator[bytes]:
     for number in sorted(shards):
         shard = shards[number]
         if isinstance(shard, BitMap):
-            shard.run_optimize()  # changes the form only; atomic for other threads, as it holds the interpreter's lock
+            shard.run_optimize()  # safe for other threads: it changes only the representation and holds the GIL
             data = bytes(shard.serialize())
             piece.append((number, True, data))
         else:

@@ -1,8 +1,11 @@
-"""Shares of a total: how much of it each session may use now, such as the runs of a handler in a whole cluster.
+"""The table that divides cluster-wide totals, such as a handler's concurrency limit, among the sessions.
 
-A session says how much it wants to *hold*, and how much it could use (*wanted*). It gets what is free: what all open sessions hold is never
-more than the total, whoever asks in whatever order. It gives back by holding less, and a closed session holds nothing. The total comes with
-each question; after it was lowered nobody gets more until enough was given back. What is fair the askers find out by what others want.
+A session states how much it wants to *hold*, and how much it could use (*wanted*). It gets no more than is free, so in
+any order of requests the open sessions together never acquire more than the total. A session gives back by asking to
+hold less, and a closed session holds nothing.
+
+Each request includes the total. After the total is lowered, no session gets more until enough has been given back.
+Fairness is up to the callers, which compare their `wanted` amounts.
 """
 
 from __future__ import annotations
@@ -34,7 +37,10 @@ class Share(NamedTuple):
 
 
 class Shares:
-    """`of` may be asked by any thread. A part of snapshots only when something was ever shared: version 0.1 does not know it."""
+    """The shares of each total. Any thread may call `of`.
+
+    The table is left out of snapshots until it is first used, because version 0.1 does not know it.
+    """
 
     name = "shares"
     version = 1
@@ -42,13 +48,13 @@ class Shares:
 
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
-        self._names: dict[str, dict[int, Share]] = {}  # inner ones are replaced, never changed
+        self._names: dict[str, dict[int, Share]] = {}  # the inner dicts are replaced, never mutated
 
     def __len__(self) -> int:
         return len(self._names)
 
     def of(self, name: str) -> Mapping[int, Share]:
-        """By open session; of one that is not there nothing."""
+        """Return the shares of a total by open session, or an empty mapping for an unknown name."""
         return self._open(self._names.get(name, {}))
 
     @property
@@ -56,7 +62,7 @@ class Shares:
         return not self
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """-> what this session holds of each."""
+        """Apply a `SHARE` command and return the amount that the session now holds of each total."""
         match command:
             case [Opcode.SHARE, int(session), list(rows)] if all(map(_is_row, rows)):
                 self._sessions.require_open(session)

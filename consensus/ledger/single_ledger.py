@@ -1,4 +1,4 @@
-"""The replicated ledger's state machine in one process, without a log, peers or a disk, for tests of applications (pure)."""
+"""The ledger's state machine without a log, peers or a disk, for application tests (pure)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a replicated table is to the machine that hosts it: the door through which another package brings its own.
+"""The interface through which another package adds its own replicated table to the ledger.
 
-A table is a pure value that changes by commands only. It sees no clock, no chance and nothing of the world, so that all nodes agree;
-what it needs of the tables of keys comes with the `Context`. It validates a command wholly before it changes anything.
+A table changes only through commands. It uses no clock, randomness or I/O, so that all nodes agree, and it reaches the
+built-in tables through the `Context`. It validates a command completely before it changes anything.
 """
 
 from __future__ import annotations
