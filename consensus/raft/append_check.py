@@ -1,9 +1,13 @@
-"""A follower's judgement of an append: what matches, where to cut, what to answer, how far it is committed (pure).
+"""Decides how a follower handles an append: where to truncate, what to answer and how far to commit (pure).
 
-The four rules that stock pysyncobj breaks. Entries that match stay: a late or doubled message never shortens the log (A2). A cut
-happens at a true conflict only, and never at or below the commit index: that would undo an answered command, so the node stops
-instead. The commit index follows what this message matched, never the end of the own log (A1). A mismatch is answered with the first
-index that could still differ, so that the leader goes back a term a round and not an entry (E1).
+It enforces four rules that unmodified pysyncobj breaks:
+
+- Matching entries are kept, so a late or duplicate message never shortens the log (A2).
+- The log is truncated only at a real conflict, and never at or below the commit index. That would undo a committed
+  command, so the node stops instead.
+- The commit index advances only over entries that this message matched, not to the end of the local log (A1).
+- A mismatch is answered with the first index that could still differ, so that the leader goes back by a whole term per
+  round trip instead of one entry (E1).
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ LogEntry = tuple[bytes, int, int]  # command, index, term
 
 
 class Log(Protocol):
-    """The entries in memory, without gaps and never empty: position 0 is the oldest."""
+    """The entries in memory, oldest first. The log has no gaps and is never empty."""
 
     def __getitem__(self, position: int, /) -> LogEntry: ...
 
@@ -25,14 +29,14 @@ class Log(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mismatch:
-    """Nothing changes. The leader should go on from `next_index`."""
+    """The append does not match and changes nothing. The leader should continue from `next_index`."""
 
     next_index: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accept:
-    """Duty of order: cut, append, flush, and only then acknowledge everything below `next_index`."""
+    """The append matches. The caller must truncate, append and flush before it acknowledges `next_index`."""
 
     cut_from: int | None
     entries: Sequence[LogEntry]
@@ -42,13 +46,13 @@ class Accept:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Divergence:
-    """The leader contradicts what is committed here: this node must stop. Nothing changes."""
+    """The leader contradicts an entry that is committed here. The log is unchanged, and this node must stop."""
 
     reason: str
 
 
 def term_at(log: Log, index: int) -> int | None:
-    """The term of the entry at `index`, None outside of what is in memory."""
+    """Return the term of the entry at `index`, or `None` if that entry is not in memory."""
     position = index - log[0][1]
     return log[position][2] if 0 <= position < len(log) else None
 
@@ -56,7 +60,10 @@ def term_at(log: Log, index: int) -> int | None:
 def check_append(
     log: Log, *, prev_index: int, prev_term: int, entries: Sequence[LogEntry], leader_commit: int, commit_index: int
 ) -> Mismatch | Accept | Divergence:
-    """`entries` follow `prev_index` without gaps. All that is committed here equals the leader's log (I3)."""
+    """Compare an append with the log. `entries` must follow `prev_index` without gaps.
+
+    Entries that are committed here are assumed to equal the leader's (I3).
+    """
     first, last = log[0][1], log[-1][1]
     matched = prev_index + len(entries)
     if prev_index > last:

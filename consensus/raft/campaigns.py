@@ -1,6 +1,7 @@
-"""How a node comes to lead, and which candidates it helps (shell around elections.py): it asks before it raises its term.
+"""Runs pre-votes and answers vote requests, using the rules in `elections.py` (shell).
 
-A node without room on its disk, or outside of the group, does not campaign and does not vote.
+A node holds a pre-vote before it increments its term. It neither campaigns nor votes while its disk is full, and it
+does not campaign unless it is a member.
 """
 
 from __future__ import annotations
@@ -21,15 +22,15 @@ class Campaigns:
     def __init__(self, environment: Environment, library: Library, log: DurableLog) -> None:
         self._environment, self._library, self._log = environment, library, log
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
-        self.unanimous = False  # every member said yes to the campaign that runs
-        self.must_begin = False  # the leader hands over to this node
+        self.unanimous = False  # whether every member granted the pre-vote for the current campaign
+        self.must_begin = False  # whether the leader is transferring leadership to this node
         self._pre_vote = PreVote(self._name)
-        self._voters: tuple[int, set[str]] = (0, set())  # in which term they voted for this node
+        self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_heard_at = float("-inf")
-        self._tell_at = self._clock() + MISSING_TOLD_EVERY_S / 5  # a start takes a moment
+        self._tell_at = self._clock() + MISSING_TOLD_EVERY_S / 5  # allow the peers a moment to start
 
     def may_begin(self) -> bool:
-        """The election timeout has passed. True when this node may raise its term now; else it asks the others first."""
+        """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
         now, group = self._clock(), self._library.members
         if self._log.disk_full is not None or self._name not in group:
             return False
@@ -42,7 +43,7 @@ class Campaigns:
             return False
         self.unanimous = self._pre_vote.unanimous(group)
         if self._log.must_catch_up and not self.unanimous:
-            return False  # its own vote is one of those that count only if all do
+            return False  # this node may have lost data, so its own vote counts only if all members agree
         self._pre_vote.end()
         return True
 
@@ -74,7 +75,7 @@ class Campaigns:
             )
             self._tell_at = now + MISSING_TOLD_EVERY_S
 
-    # -- what other nodes ask and answer
+    # -- requests and answers from other nodes
 
     def answer_pre_vote(self, peer: str, message: dict[str, Any]) -> None:
         is_leader = self._library.is_leader()
@@ -106,7 +107,7 @@ class Campaigns:
             self._library.vote_message(peer, message)
 
     def count_vote(self, peer: str, message: dict[str, Any]) -> None:
-        """Once for each member and term (A8)."""
+        """Count a vote, at most once per member and term (A8)."""
         term = self._library.term
         if self._voters[0] != term:
             self._voters = (term, set())
@@ -117,7 +118,7 @@ class Campaigns:
     # -- the leader
 
     def adopt(self, term: int, vote: str | None = None) -> None:
-        """Follows in `term`, without a leader yet."""
+        """Become a follower in `term`, with no known leader."""
         self.must_begin = self.must_begin and term == self._library.term
         self._library.adopt(term, vote)
 
@@ -127,7 +128,7 @@ class Campaigns:
         self._library.follow(peer)
 
     def leader_was_lost(self) -> None:
-        """The link to it ended: its process did, or the network says so. This node does not wait for its silence."""
+        """Start an election soon, without waiting for the timeout, because the connection to the leader has closed."""
         self._leader_heard_at = float("-inf")
         self._library.campaign_by(
             self._clock() + self._environment.rng.uniform(0.0, self._environment.config.election_min_s / 2)

@@ -1,7 +1,8 @@
-"""The log of a node and its disk: no acknowledgement leaves, and no vote is given, for what is not flushed (B1, I5).
+"""Keeps the Raft log durable: a node acknowledges nothing that it has not flushed (B1, I5).
 
-Entries are added to the journal, one flush serves all that came together, and only then the acknowledgements that waited are sent.
-Without room on the disk nothing is acknowledged, voted for or led, and what waits is written when there is room again (B7).
+Entries are added to the journal, one flush covers all that arrived together, and only then are the pending
+acknowledgments sent. While the disk is full, the node does not acknowledge, vote or lead. It writes the pending entries
+once there is space again (B7).
 """
 
 from __future__ import annotations
@@ -23,13 +24,19 @@ DISK_FULL_RETRY_S = 0.5
 
 
 def is_urgent(command: bytes) -> bool:
-    """Somebody waits for it. Of others, mostly marks, a power cut may take the last with `--sync interval`."""
+    """Return whether an entry must be flushed immediately. `--sync interval` defers the others, mostly marks."""
     return command[1:2] != b"\x00"
 
 
 class DurableLog:
-    """`groups`: the changes of the group that are in the log. `sync_interval_s` above 0: marks may wait so long for their flush.
-    `flush_count` and `flush_s`: flushes of the disk since the start, and the time that they took."""
+    """The journal, together with the acknowledgments that wait for its next flush.
+
+    If `sync_interval_s` is positive, entries that are not urgent may stay unflushed for that long.
+
+    Attributes:
+        groups: The membership changes in the log.
+        flush_count, flush_s: The number of flushes since the start, and their total duration.
+    """
 
     def __init__(
         self, environment: Environment, library: Library, storage: Storage, groups: GroupLog, sync_interval_s: float
@@ -37,7 +44,7 @@ class DurableLog:
         self.journal, self.groups = storage.journal, groups
         self.must_catch_up = storage.must_catch_up
         self.disk_full: str | None = None
-        self.urgent = False  # something unsynced must not wait for the interval's flush
+        self.urgent = False  # whether an unflushed change must not wait for the sync interval
         self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
         self._record_caught_up, self._has_caught_up = storage.caught_up, False
         self._sync_at = self._disk_retry_at = 0.0
@@ -58,13 +65,13 @@ class DurableLog:
             self.groups.append(index, change.after)
 
     def cut(self, index: int) -> None:
-        """Removes all entries from `index` on."""
+        """Remove all entries from `index` on."""
         self.journal.deleteEntriesFrom(index - self.journal[0][1])
         self.groups.cut(index)
         self.urgent = True
 
     def begin_anew(self, head: SnapshotHead) -> None:
-        """The log is only the last entries of a snapshot."""
+        """Replace the log with the last two entries of a snapshot."""
         self.journal.clear()
         self.journal.add(*head.before)
         self.journal.add(*head.last)
@@ -72,11 +79,11 @@ class DurableLog:
         self.urgent = True
 
     def caught_up(self) -> None:
-        """Nothing is missing any more that this node may once have acknowledged. Recorded with the next flush, behind what was missing."""
+        """Note that this node again has all that it may have acknowledged. This is stored after the next flush."""
         self._has_caught_up = self.must_catch_up
 
     def acknowledge(self, peer: str, answer: dict[str, Any]) -> None:
-        """Sends `answer` after the next flush, if the term is still the same."""
+        """Send `answer` after the next flush, unless the term has changed by then."""
         self._acks.append((peer, answer))
 
     def flush(self) -> None:

@@ -1,12 +1,13 @@
-"""Who may campaign and who gets a vote (pure): pre-votes, voters, and nodes that lost power.
+"""The rules for pre-votes, including those for nodes that may have lost data (pure).
 
-A node whose leader is silent first asks whether it would be elected (a pre-vote): no term rises for a node that was merely cut
-off (A10). Others say no while they hear a leader, or when their log is newer. Voters are a set, so that a doubled answer counts
-once (A8), and only members of the group count.
+A node whose leader is silent first asks whether it would be elected (a pre-vote), so a node that is merely cut off does
+not increment the term (A10). Other nodes decline while they have a leader, or if their log is newer. Only members
+count, and each counts once even if its answer is duplicated (A8).
 
-A node with a new directory, or that runs with `--sync interval` and lost power, may have forgotten entries that it had acknowledged. Until
-it has caught up with a leader it votes only for a candidate that *every* member would elect: that candidate's log reaches as far as
-any other. So the first election of a group needs all founders, and a node whose disk was lost may simply start anew.
+A node may have lost acknowledged entries if its directory is new, or if it lost power with `--sync interval`. Until it
+has caught up with a leader, it votes only for a candidate that *every* member would elect, because that candidate's log
+is at least as complete as any other. A group's first election therefore needs all founders, and a node whose disk was
+lost can simply restart with an empty one.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogEnd:
-    """Orders as Raft does: by the term of the last entry, then by its index."""
+    """The last entry of a log, ordered as in Raft: by term, then by index."""
 
     term: int
     index: int
@@ -36,7 +37,7 @@ def would_vote(
     leader_heard_ago_s: float,
     election_timeout_min_s: float,
 ) -> bool:
-    """Answer to a pre-vote; `leader_heard_ago_s` is 0 at a leader itself. Promises nothing."""
+    """Return the answer to a pre-vote, which is not binding. On a leader, `leader_heard_ago_s` is 0."""
     if leader_heard_ago_s < election_timeout_min_s:
         return False
     return candidate_term > own_term and candidate_end >= own_end
@@ -44,13 +45,13 @@ def would_vote(
 
 @dataclass(slots=True)
 class PreVote:
-    """The rounds of one node. `ask` starts one; `won` when a majority, this node included, said yes to that very round."""
+    """One node's pre-vote rounds. A round is won when a quorum, including this node, has granted that same round."""
 
     node: str
     round: int = 0
     ends_at: float = float("-inf")
     yes: set[str] = field(default_factory=set)
-    if_all: set[str] = field(default_factory=set)  # these vote only if all members do
+    if_all: set[str] = field(default_factory=set)  # members whose vote counts only if all members agree
 
     def ask(self, *, now: float, lasts_s: float, only_if_all: bool) -> int:
         self.end()
@@ -70,11 +71,11 @@ class PreVote:
         return self.yes | self.if_all >= set(group)
 
     def missing(self, group: Collection[str]) -> list[str]:
-        """The members that have not said yes to the last round."""
+        """Return the members that have not granted the last round."""
         return sorted(set(group) - self.yes - self.if_all)
 
     def end(self) -> None:
-        """The round is used up, or a leader was heard: late answers count for nothing."""
+        """End the round, because it was won or a leader appeared. Late answers are ignored."""
         self.round += 1
         self.ends_at = float("-inf")
         self.yes, self.if_all = set(), set()

@@ -1,4 +1,4 @@
-"""What a Raft node is given from outside: network, clock and chance, real in production and virtual under the simulator; and its state."""
+"""The dependencies of a Raft node: network, clock, randomness and state machine. The simulator replaces them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.consensus.transport.links import Links
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Environment:
-    """`node`: the own id, "host:port". `clock`: monotonic seconds."""
+    """A node's external dependencies. `node` is its own `host:port`, and `clock` returns monotonic seconds."""
 
     node: str
     links: Links
@@ -30,19 +30,19 @@ class StateMachine(Protocol):
     """The state that the log replicates."""
 
     def apply(self, command: bytes, index: int, term: int) -> None:
-        """Each committed command once, in order."""
+        """Apply a committed command. This is called once per command, in log order."""
         ...
 
     def install(self, snapshot: Snapshot) -> None:
-        """The state is that of `snapshot` from now on."""
+        """Replace the state with that of `snapshot`."""
         ...
 
     def knows(self, proposer: int, seq: int) -> bool:
-        """This entry was applied before."""
+        """Return whether this entry has already been applied."""
         ...
 
     def proposes_soon(self) -> bool:
-        """The next entry will carry the commit index: it need not travel alone."""
+        """Return whether an entry will follow soon, so that the commit index needs no message of its own."""
         ...
 
     def on_message(self, peer: str, data: bytes) -> None:
@@ -50,5 +50,5 @@ class StateMachine(Protocol):
         ...
 
     def ping(self, peer: str, message: dict[str, Any]) -> None:
-        """A "ping" or "pong" has come: they are none of Raft's."""
+        """Handle a "ping" or "pong" message. These are not part of Raft."""
         ...

@@ -1,7 +1,7 @@
-"""The only importer of pysyncobj: its node, with its private state under readable names (shell).
+"""Wraps pysyncobj's node and gives its private state readable names. No other module imports pysyncobj (shell).
 
-The library keeps what it does well: states, terms, the campaign, the counting of votes and of matched entries. Whatever it gets wrong is
-replaced: `_LibraryNode` overrides those methods and asks `Decisions` instead. docs/develop/consensus.md lists each repair by its letter.
+The library handles node states, terms, campaigns, and the counting of votes and matched entries. `_LibraryNode`
+overrides its defective methods and delegates them to `Decisions`. docs/develop/consensus.md lists each fix by its ID.
 """
 
 from __future__ import annotations
@@ -24,62 +24,62 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.storage.journal import Journal
 from quorate.consensus.transport.links import Links
 
-logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # its tracebacks; our errors are sentences
+logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # suppress its tracebacks; we report errors ourselves
 socket.inet_ntop = _socket.inet_ntop  # importing pysyncobj replaces it with a version that works only on Windows
-PINNED = {  # private names are overridden below: files that differ from these are refused
+PINNED = {  # SHA-256 of the files whose private names are overridden below; any other version is refused
     "syncobj.py": "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4",
     "transport.py": "0c9d89f9c4781ec9772df8011d7975a1a4a1a5f541357e12eae85a813e92b50b",
     "node.py": "e4a3f027cd8291f558334bb9c977e952f6b6989e7e1fa1588d3005ef0b990e2c",
     "config.py": "fbbc7ff9f18e4d15a7fd563376e42f5bd192956879d4b810b056d5248b955698",
 }
-FOLLOWER = 0  # the library's number
+FOLLOWER = 0  # pysyncobj's value for the follower state
 _GLOBALS = threading.Lock()
 
 
 class Decisions(Protocol):
-    """What the library asks in each tick, in this order, instead of deciding it itself."""
+    """The callbacks that replace the library's own logic, in the order in which a tick calls them."""
 
     def may_campaign(self) -> bool:
-        """The election timeout has passed (A10)."""
+        """Return whether to start a campaign, now that the election timeout has passed (A10)."""
         ...
 
     def unanimous(self) -> bool:
-        """Every member has said yes to the campaign that begins."""
+        """Return whether every member granted the pre-vote for the campaign that is starting."""
         ...
 
     def become_leader(self) -> None:
-        """Enough votes are in: calls `Library.begin_to_lead`."""
+        """Take over as leader after winning an election. This must call `Library.begin_to_lead`."""
         ...
 
     def apply_committed(self) -> bool:
-        """True: the followers should hear of the new commit index at once."""
+        """Apply committed entries. Return whether to send the new commit index to the followers immediately."""
         ...
 
     def take_proposals(self) -> None: ...
 
     def send_appends(self, nodes: Iterable[Any], *, beat: bool, now: float) -> None:
-        """To each of the library's `nodes` what it lacks; `beat`: a heartbeat to those that lack nothing."""
+        """Send each node the entries that it lacks. If `beat` is true, send a heartbeat to those that lack none."""
         ...
 
     def receive(self, wait_s: float) -> None:
-        """Each tick ends with it."""
+        """Wait for messages and handle them. This is the last step of each tick."""
         ...
 
 
 def library_node(peer: str) -> Any:
-    """The library's name for a peer; the key of `next_index` and `match_index`."""
+    """Return the library's object for a peer, which is the key in `next_index` and `match_index`."""
     return Node(peer)
 
 
 class Library:
-    """Peers are named by their ids, "host:port". `members`: the group in force."""
+    """One pysyncobj node. Peers are identified by `host:port`, and `members` is the current membership."""
 
     def __init__(
         self, environment: Environment, members: tuple[str, ...], journal: Journal, decisions: Decisions
     ) -> None:
         _check_version()
         self.members, self._environment = members, environment
-        with _GLOBALS:  # else a node that another thread builds meanwhile would write into this one's journal
+        with _GLOBALS:  # otherwise a node that another thread builds concurrently could get this node's journal
             _replace_globals(journal, environment.clock, decisions.receive)
             self.node = _LibraryNode(environment, members, decisions)
 
@@ -124,18 +124,18 @@ class Library:
         return bool(self.node._isLeader())
 
     def has_applied_own_term(self) -> bool:
-        """This leader has applied the entry with which its term began."""
+        """Return whether this leader has applied the first entry of its term."""
         return bool(self.last_applied >= self.node._SyncObj__noopIDx)
 
     def connected(self) -> set[str]:
-        return {node.id for node in list(self.node._SyncObj__connectedNodes)}  # a copy: other threads ask as well
+        return {node.id for node in list(self.node._SyncObj__connectedNodes)}  # copied for thread safety
 
     def learners(self) -> set[Any]:
-        """The library's nodes that are connected and no members: they are shown the log and count for nothing."""
+        """Return the connected nodes that are not members. They receive the log but do not count toward the quorum."""
         return self.node._SyncObj__readonlyNodes  # type: ignore[no-any-return]
 
     def next_timer(self) -> float:
-        """When this leader owes a heartbeat, or this follower may ask for an election."""
+        """Return the time of the next heartbeat on a leader, or of the election timeout on any other node."""
         if self.is_leader():
             return float(self.node._SyncObj__newAppendEntriesTime)
         return float(self.node._SyncObj__raftElectionDeadline)
@@ -147,12 +147,12 @@ class Library:
         self.node._doDestroy()
 
     def adopt(self, term: int, vote: str | None) -> None:
-        """This node follows in `term`, without a leader yet; its vote is free, or given to `vote`."""
+        """Become a follower in `term` with no known leader, and record `vote` as this node's vote, if any."""
         self.node._SyncObj__setCurrentTerm(term, vote)
         self.follow(None)
 
     def follow(self, leader: str | None) -> None:
-        """Follows `leader`, whose silence is measured from now. None: no leader is known."""
+        """Become a follower of `leader` and restart the election timeout. `None` means that no leader is known."""
         self.node._SyncObj__setState(FOLLOWER)
         self.node._SyncObj__raftLeader = None if leader is None else Node(leader)
         if leader is not None:
@@ -161,26 +161,26 @@ class Library:
             )
 
     def campaign_by(self, time_s: float) -> None:
-        """The election timeout ends then, if not before."""
+        """Make the election timeout end no later than `time_s`."""
         self.node._SyncObj__raftElectionDeadline = min(time_s, self.node._SyncObj__raftElectionDeadline)
 
     def vote_message(self, peer: str, message: dict[str, Any]) -> None:
-        """A request: votes if Raft's rules allow it (its term, its log, no other vote). An answer: counts it."""
+        """Pass on a vote request, which the library grants if Raft's rules allow it, or a vote, which it counts."""
         self.node._SyncObj__onMessageReceived(Node(peer), message)
 
     def responded(self, peer: str) -> None:
-        """`peer` answered this leader just now."""
+        """Record that `peer` has just answered this leader."""
         self.node._SyncObj__lastResponseTime[Node(peer)] = self._environment.clock()
 
     def begin_to_lead(self) -> None:
         SyncObj._SyncObj__onBecomeLeader(self.node)
 
     def replicate(self) -> None:
-        """A leader sends what its followers lack."""
+        """Send the followers the entries that they lack."""
         self.node._SyncObj__sendAppendEntries()
 
     def transfer_leadership(self, successor: str | None = None) -> None:
-        """A leader tells this follower, or the most advanced one, to campaign, if that has every entry."""
+        """Tell `successor`, or the most advanced follower, to campaign, provided that it has every entry."""
         self.node.transferLeadership(None if successor is None else Node(successor))
 
     def link_came(self, peer: str) -> None:
@@ -196,12 +196,12 @@ class Library:
             self.node._SyncObj__onNodeDisconnected(Node(peer))
 
     def restored(self, index: int) -> None:
-        """The state is that after entry `index`, which is committed."""
+        """Record that the state was restored from a snapshot that ends at the committed entry `index`."""
         self.last_applied = index
         self.commit_index = max(self.commit_index, index)
 
     def regroup(self, members: tuple[str, ...]) -> tuple[set[Any], set[Any]]:
-        """`members` are the group from now on. -> the library's nodes that left it, and those that are new."""
+        """Set the membership. Return the library's nodes that were removed and those that were added."""
         others = {Node(member) for member in members if member != self._environment.node}
         before: set[Any] = self.node._SyncObj__otherNodes
         self.members, self.node._SyncObj__otherNodes = members, others
@@ -212,7 +212,7 @@ class Library:
 
 
 class _LibraryNode(SyncObj):  # type: ignore[misc]
-    """Overrides the methods of the library that decide wrongly."""
+    """A pysyncobj node with its defective methods overridden."""
 
     _SyncObj__newAppendEntriesTime: float
 
@@ -244,7 +244,7 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
         return self._environment.election_timeout_s()
 
     def _SyncObj__connectedToAnyone(self) -> bool:
-        """Asked once the election timeout has passed: the gate before a campaign."""
+        """Decide whether to campaign. The library calls this once the election timeout has passed."""
         return self._decisions.may_campaign()
 
     def _SyncObj__onBecomeLeader(self) -> None:
@@ -264,11 +264,11 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
         self._decisions.send_appends(self._SyncObj__connectedNodes, beat=beat, now=now)
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """`Replica` decides when."""
+        """Do nothing, because `Replica` decides when to compact the log."""
 
 
 class _LinkTransport(Transport):  # type: ignore[misc]
-    """The library's way to `Links`; its own TCP transport unpickles first and asks later (F1)."""
+    """Sends the library's messages through `Links`. Its own TCP transport unpickles untrusted data (F1)."""
 
     ready = True
 
@@ -286,21 +286,21 @@ class _LinkTransport(Transport):  # type: ignore[misc]
 
 
 class _Poller:
-    """Stands in for the library's poller, which each tick ends with."""
+    """Replaces the library's poller, which it calls at the end of each tick."""
 
     def __init__(self, poll: Callable[[float], None]) -> None:
         self.poll = poll
 
 
 class _NoSerializer:
-    """Snapshots are taken and loaded by `Replica`, never by the library."""
+    """A stub, because `Replica` takes and loads snapshots instead of the library."""
 
     def __init__(self, *_: Any) -> None:
         pass
 
 
 def _check_version() -> None:
-    """Raises `RuntimeError` unless the installed pysyncobj is the very one that the overrides were written for."""
+    """Raise `RuntimeError` unless the installed pysyncobj is exactly the one that the overrides were written for."""
     folder = Path(pysyncobj.syncobj.__file__).parent
     for name, digest in PINNED.items():
         if hashlib.sha256((folder / name).read_bytes()).hexdigest() != digest:
@@ -308,7 +308,7 @@ def _check_version() -> None:
 
 
 def _replace_globals(journal: Journal, clock: Callable[[], float], receive: Callable[[float], None]) -> None:
-    """The library takes these from names of its module: the clock at each tick, the others while a node is built."""
+    """Patch the library's module globals. It reads the clock in each tick, and the others while a node is built."""
     module = pysyncobj.syncobj
     module.monotonicTime, module.PIPE_NOTIFIER_ENABLED = clock, False
     module.createJournal = lambda _path: journal

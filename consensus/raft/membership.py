@@ -1,11 +1,14 @@
-"""The group as the log tells it: the last record of a change counts, committed or not (pure).
+"""Tracks the membership in the log and validates changes to it (pure).
 
-Each record holds the whole group before and after, so that the log needs no other source. A record that is cut off by a conflict takes
-its group with it. One change at a time: a leader appends the next only when the last is applied, and when it has applied an
-entry of its own term (A7, and the overlap of majorities that the proof of Raft's single-node change needs).
+The last change in the log applies, whether or not it is committed. Each change lists all members before and after, so
+the log needs no other source. Truncating a change restores the previous membership.
 
-A group that has changed and changed back looks as before. So a change counts only if its proposer had applied the last one when it sent it,
-and a proposer that applies another's change gives up its own (`GroupCommit.regrouped`): none outlives a later one.
+Changes happen one at a time. A leader appends one only after it has applied the previous change and an entry of its own
+term (A7). Raft's proof for single-node changes needs this for quorums to overlap.
+
+A group that has changed and changed back looks the same as before. A change is therefore accepted only if its proposer
+had applied the previous one, and a proposer abandons its change when it applies another (`GroupCommit.regrouped`). A
+stale change can thus never undo a later one.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from dataclasses import dataclass
 from quorate.consensus.ledger.commands import Opcode, decode_entry
 
 MEMBERSHIP = b"\x02"
-CATCH_UP_ENTRIES_MAX = 1_000  # a node is added when it lacks fewer: it then delays commits for milliseconds at most
+CATCH_UP_ENTRIES_MAX = 1_000  # a node is added once it lags by no more, so it delays commits by milliseconds at most
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +29,7 @@ class GroupRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupChange:
-    """What one membership command asks for."""
+    """A decoded membership command."""
 
     proposer: int
     seq: int
@@ -35,7 +38,7 @@ class GroupChange:
 
 
 def group_change(command: bytes) -> GroupChange | None:
-    """None for other commands, and for a membership command that no honest proposer makes."""
+    """Decode a membership command. Return `None` if it is malformed or another kind of command."""
     if command[:1] != MEMBERSHIP:
         return None
     try:
@@ -60,8 +63,10 @@ def refusal(
     leader: str,
     missing_entries: dict[str, int | None],
 ) -> str | None:
-    """Why a leader does not append `change` now; None when it may. `missing_entries`: how far each node that is no member but
-    connected lags, None if unknown."""
+    """Return why the leader must not append `change` now, or `None` if it may.
+
+    `missing_entries` gives the lag of each connected non-member, or `None` where it is unknown.
+    """
     added, removed = set(change.after) - set(change.before), set(change.before) - set(change.after)
     if known:
         return "this change has already been made"
@@ -83,7 +88,7 @@ def refusal(
 
 
 class GroupLog:
-    """The records that are in the log, oldest first; the first one stands for all before the log begins."""
+    """The memberships in the log, oldest first. The first record is the membership at the start of the log."""
 
     def __init__(self, base: tuple[str, ...], index: int = 0) -> None:
         self._records = [GroupRecord(index, base)]
@@ -94,11 +99,11 @@ class GroupLog:
 
     @property
     def changed_at(self) -> int:
-        """Index of the newest record, 0 if there was never one."""
+        """The index of the newest record, or 0 if there has never been one."""
         return self._records[-1].index
 
     def at(self, index: int) -> tuple[str, ...]:
-        """The group as of the entry `index`."""
+        """Return the members as of the entry at `index`."""
         for record in reversed(self._records):
             if record.index <= index:
                 return record.members
@@ -108,11 +113,11 @@ class GroupLog:
         self._records.append(GroupRecord(index, tuple(sorted(members))))
 
     def cut(self, index: int) -> None:
-        """All entries from `index` on are gone."""
+        """Drop the records from `index` on, after the log was truncated."""
         while len(self._records) > 1 and self._records[-1].index >= index:
             self._records.pop()
 
     def compact(self, index: int) -> None:
-        """Entries up to `index` are committed and in a snapshot: of their records only the last matters."""
+        """Keep only the last of the records up to `index`, which a snapshot now covers."""
         while len(self._records) > 1 and self._records[1].index <= index:
             del self._records[0]

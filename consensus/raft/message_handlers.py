@@ -1,4 +1,4 @@
-"""What a node does with each message of its peers (shell; the decisions are made in the pure files beside this one)."""
+"""Handles the messages from a node's peers (shell). The pure modules in this package make the decisions."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class MessageHandlers:
         self._library, self._log, self._campaigns, self._peers = library, log, campaigns, peers
         self._replication, self._proposals = replication, proposals
         self._snapshots, self._machine = snapshots, machine
-        self.broken: BaseException | None = None  # why this node must stop
+        self.broken: BaseException | None = None  # the error that must stop this node
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
         wrong = messages.fault(message)
@@ -83,7 +83,10 @@ class MessageHandlers:
     # -- from a leader
 
     def _follows(self, peer: str, term: int) -> bool:
-        """`peer` speaks as the leader of `term`. False: its term is older, and it was told (A9); or this disk is full."""
+        """Accept `peer` as the leader of `term` if possible, and return whether to process its message.
+
+        A leader with an older term is sent the current one (A9). No message is processed while the disk is full.
+        """
         own_term = self._library.term
         if term < own_term:
             self._links.send(peer, {"type": "newer_term", "term": own_term})
@@ -94,7 +97,7 @@ class MessageHandlers:
             )
             return False
         if term > own_term or self._library.vote is None:
-            self._campaigns.adopt(term, vote=peer)  # counts as a vote, for a node may have forgotten that it gave one
+            self._campaigns.adopt(term, vote=peer)  # counts as a vote, in case this node has lost an earlier one
         self._campaigns.leader_spoke(peer)
         return self._log.disk_full is None
 
@@ -121,7 +124,7 @@ class MessageHandlers:
             case Accept():
                 self._take(verdict)
                 if term_at(self._log.journal, verdict.commit_index) == message["term"]:
-                    self._log.caught_up()  # the leader has committed in its term: all that was committed is here again
+                    self._log.caught_up()  # this node now has every committed entry, up to one of the current term
                 if not message["quiet"]:
                     self._acknowledge(peer, message, verdict.next_index, success=True)
 
@@ -149,7 +152,7 @@ class MessageHandlers:
         if not self._follows(peer, message["term"]):
             return
         index = message["index"]
-        if index <= self._library.commit_index:  # this node is ahead of it (A5)
+        if index <= self._library.commit_index:  # never move back to an older snapshot (A5)
             self._acknowledge(peer, message, self._library.commit_index + 1, success=True)
             return
         wanted = (index, message["snapshot_term"], message["size"], message["sha256"])
@@ -176,7 +179,7 @@ class MessageHandlers:
         self._log.acknowledge(peer, answer)
 
     def _install(self, snapshot: Snapshot) -> None:
-        """The snapshot is verified and on disk. What the log holds beyond it stays if it is the same history (B2)."""
+        """Install a snapshot that is verified and on disk. Keep the log if it has the snapshot's last entry (B2)."""
         _, index, term = snapshot.head.last
         if term_at(self._log.journal, index) != term:
             self._log.begin_anew(snapshot.head)

@@ -1,6 +1,7 @@
-"""The messages between nodes, field by field: a wrong one is refused whole before anything looks at it (pure).
+"""Defines and validates the messages between nodes. An invalid message is rejected before it is handled (pure).
 
-Every message of Raft carries the sender's term. Those of a leader carry a `number` that the answer repeats as `echo` (replication.py).
+Every Raft message has the sender's term. A leader's messages also have a `number`, which the answer returns as `echo`
+(see `replication.py`).
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ FIELDS: dict[str, dict[str, type]] = {
         "prev_index": int,
         "prev_term": int,
         "entries": list,
-        "quiet": bool,  # only tells the commit index: no answer wanted
+        "quiet": bool,  # the message only updates the commit index and needs no answer
     },
     "next_node_idx": {
         "term": int,
@@ -26,7 +27,7 @@ FIELDS: dict[str, dict[str, type]] = {
         "next_node_idx": int,
         "reset": bool,
         "success": bool,
-        "caught_up": bool,  # this node lacks nothing that it may once have acknowledged
+        "caught_up": bool,  # the sender has everything that it may ever have acknowledged
     },
     "snapshot_chunk": {
         "term": int,
@@ -43,9 +44,9 @@ FIELDS: dict[str, dict[str, type]] = {
     "pre_vote_answer": {"term": int, "round": int, "granted": bool, "only_if_all": bool},
     "request_vote": {"term": int, "last_log_index": int, "last_log_term": int, "unanimous": bool},
     "response_vote": {"term": int},
-    "newer_term": {"term": int},  # the answer to a message of an older term
+    "newer_term": {"term": int},  # the answer to a message with an older term
     "timeout_now": {"term": int},
-    "apply_command": {"command": bytes},  # and "applied", but not from version 0.1
+    "apply_command": {"command": bytes},  # versions after 0.1 also send "applied"
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on
@@ -53,7 +54,7 @@ FIELDS: dict[str, dict[str, type]] = {
 
 
 def fault(message: Any) -> str | None:
-    """Why `message` is none of the above; None when it is one."""
+    """Return the reason why `message` is invalid, or `None` if it is valid."""
     if not isinstance(message, dict):
         return "is not a map"
     kind_of = message.get("type")
@@ -70,7 +71,7 @@ def fault(message: Any) -> str | None:
 
 
 def entries_of(message: dict[str, Any]) -> list[LogEntry] | None:
-    """The entries of an append as tuples, None unless they follow `prev_index` without a gap."""
+    """Return the entries of an append as tuples, or `None` if they are malformed or do not follow `prev_index`."""
     entries: list[LogEntry] = []
     expected = message["prev_index"]
     for entry in message["entries"]:
@@ -84,7 +85,7 @@ def entries_of(message: dict[str, Any]) -> list[LogEntry] | None:
 
 
 def hashes_of(message: dict[str, Any]) -> list[tuple[int, bytes]]:
-    """The well-formed checkpoints of a ping."""
+    """Return the well-formed `(index, hash)` checkpoints of a ping."""
     return [
         (entry[0], entry[1])
         for entry in message["hashes"][:8]

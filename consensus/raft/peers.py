@@ -1,4 +1,4 @@
-"""The other nodes: which are members of the group, which only connected, and what a link that comes or goes means (shell)."""
+"""Keeps the connections and the replication state in step with the membership (shell)."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from quorate.consensus.raft.library import Library, library_node
 from quorate.consensus.raft.replication import Replication
 
 LOG = logging.getLogger("quorate.consensus")
-INVITED_S = 10.0  # without another request to add it: who asked has given up, or mistyped its address
+INVITED_S = 10.0  # stop dialing an invited node after this long: the caller has given up or mistyped the address
 
 
 class Peers:
     def __init__(self, environment: Environment, library: Library, replication: Replication) -> None:
         self._name, self._links = environment.node, environment.links
         self._library, self._replication = library, replication
-        self._invited: dict[str, float] = {}  # until when
+        self._invited: dict[str, float] = {}  # the time at which each invitation expires
         for member in library.members:
             if member != self._name:
                 self._links.dial(member)
 
     def regroup(self, members: tuple[str, ...]) -> None:
-        """`members` are the group now, if they were not before."""
+        """Switch to this membership, if it differs from the current one."""
         if members == self._library.members:
             return
         left, new = self._library.regroup(members)
-        for node in left:  # its link ends; when it dials again it is a learner
+        for node in left:  # disconnect it; if it reconnects, it is a learner
             self._replication.remove(node)
             self._links.forget(node.id)
         for node in new:
@@ -36,14 +36,16 @@ class Peers:
         LOG.info("group node=%s members=%s", self._name, ",".join(members))
 
     def invite(self, nodes: Iterable[str], now: float) -> None:
-        """Calls nodes that are no members, or a leader that is none here yet: one of the two may not know the other, and log comes from a
-        leader only."""
+        """Dial nodes outside the known membership: a node that is to be added, or a leader.
+
+        Only a leader sends the log, and either side may not know the other's address yet.
+        """
         for node in nodes:
             self._links.dial(node)
             self._invited[node] = now + INVITED_S
 
     def look(self, now: float) -> None:
-        """Each tick: who was invited, and is neither there after a while nor a member, is called no more."""
+        """Stop dialing nodes whose invitation has expired, unless they are connected or members."""
         for node in [node for node, until in self._invited.items() if now >= until]:
             if node in self._library.members:
                 del self._invited[node]

@@ -1,9 +1,11 @@
-"""Commands on their way into the log: appended by the leader, forwarded to it by others (shell).
+"""Queues proposed commands, which a leader appends and any other node forwards to the leader (shell).
 
-Proposals that wait are appended and sent together. An entry wakes each node about as often as ten of them do, and each node that runs tasks
-sends its own marks. So marks, for which nobody waits as for a claim, wait while a majority has not yet what was appended before.
-A change of the group is appended only when membership.py sees nothing against it; a refused one is dropped, for its proposer repeats it.
-While leadership is handed over nothing is appended, or the successor's log would be too short to win.
+Queued proposals are appended and sent together, because ten entries wake each node about as often as one. Every node
+that runs tasks proposes its own marks, which are less urgent than claims. Marks therefore wait briefly while earlier
+entries are uncommitted.
+
+A membership change is appended only if `membership.py` allows it. Otherwise it is dropped, and its proposer repeats it.
+Nothing is appended during a leadership transfer, because the successor's log would then be too short to win.
 """
 
 from __future__ import annotations
@@ -19,9 +21,9 @@ from quorate.consensus.raft.peers import Peers
 from quorate.consensus.raft.replication import Replication
 
 LOG = logging.getLogger("quorate.consensus")
-PROPOSALS_BYTES_MAX = 64 << 20  # of all proposers together; beyond it they repeat (E8)
-PATIENT_S = 0.005  # no longer than that: a follower may be away
-HAND_OVER_S = 0.2  # for the follower to be elected; a leader that still leads then goes on
+PROPOSALS_BYTES_MAX = 64 << 20  # for all proposers together; further proposals are dropped and must be repeated (E8)
+PATIENT_S = 0.005  # the longest wait for earlier entries to commit, since a follower may be down
+HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this leader resumes appending
 
 
 class Proposals:
@@ -40,11 +42,13 @@ class Proposals:
         self._waiting: deque[tuple[bytes, int | None]] = deque()
         self._waiting_bytes = 0
         self._hands_over_until = self._appended_at = float("-inf")
-        self._is_patient = True  # all that wait
+        self._is_patient = True  # whether none of the queued proposals is urgent
 
     def add(self, command: bytes, applied: int | None = None) -> None:
-        """Taken at the next tick, or soon; dropped when there is no leader: repeat it. `applied`: how far its proposer had applied the
-        log, which version 0.1 does not say."""
+        """Queue a command. It is dropped if the queue is full or there is no leader, so the proposer must repeat it.
+
+        `applied` is the proposer's applied index, which version 0.1 does not send.
+        """
         if self._waiting_bytes + len(command) <= PROPOSALS_BYTES_MAX:
             self._waiting.append((command, applied))
             self._waiting_bytes += len(command)
@@ -57,7 +61,7 @@ class Proposals:
         return bool(self._waiting) and self.wait_s() == 0
 
     def wait_s(self) -> float:
-        """Until what waits may be taken."""
+        """Return the seconds until the queued proposals may be taken."""
         if not (self._waiting and self._library.is_leader()):
             return 0.0
         until = self._hands_over_until
@@ -66,14 +70,16 @@ class Proposals:
         return max(0.0, until - self._clock())
 
     def hand_over(self, successor: str | None = None) -> None:
-        """Asks this follower, or the most advanced one, to campaign now, if it has every entry; nothing is appended meanwhile. Best
-        effort: call it until this node does not lead."""
+        """Ask `successor`, or the most advanced follower, to campaign if it has every entry, and pause appends.
+
+        This is best effort: call it repeatedly until this node is no longer the leader.
+        """
         if self._clock() >= self._hands_over_until:
             self._hands_over_until = self._clock() + HAND_OVER_S
             self._library.transfer_leadership(successor)
 
     def take(self) -> None:
-        """All that wait: appended and sent together, forwarded, or dropped when no leader is known."""
+        """Append and replicate all queued proposals, forward them to the leader, or drop them if there is no leader."""
         if not self.may_be_taken():
             return
         commands, self._waiting, self._waiting_bytes, self._is_patient = self._waiting, deque(), 0, True
@@ -87,7 +93,7 @@ class Proposals:
             change = membership.group_change(command)
             if change is None:
                 if command[:1] == membership.MEMBERSHIP:
-                    continue  # none that this version understands
+                    continue  # a membership command that this version cannot decode
             elif not self._may_change(change, applied):
                 continue
             self._log.add((command, self._log.end().index + 1, self._library.term))

@@ -1,8 +1,9 @@
-"""One node of the Raft group, without threads: its parts, and the order of a tick.
+"""One Raft node without threads: assembles its components and defines the order of a tick.
 
-A tick of the library campaigns if the leader is silent, counts what a majority has, applies, takes proposals, and ends in `receive`.
-There the order of disk and messages is kept: entries were appended and sent; then one flush; then acknowledgements leave; then messages
-of others are handled; and the next tick counts. So neither an acknowledgement nor this node's own count precedes the disk (B1, I5).
+In each tick, the library campaigns if the leader is silent, advances the commit index, applies entries, takes proposals
+and finally calls `receive`. By then, new entries have been appended and sent. `receive` flushes them, sends the
+acknowledgments, handles incoming messages and flushes again. The next tick counts the acknowledgments. An entry is
+therefore on disk before this node acknowledges it or counts itself toward the quorum (B1, I5).
 """
 
 from __future__ import annotations
@@ -24,13 +25,16 @@ from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import Snapshot
 from quorate.consensus.transport.links import Connected, Disconnected, Received
 
-LATE_S = 0.15  # after such a pause what has arrived is handled before anything is judged by the clock
-TIMER_S = 0.02  # how exactly heartbeats and elections keep their time; a candidate looks this often
-APPLY_ENTRIES_MAX = 512  # a tick: a long backlog must not delay heartbeats (D5)
+LATE_S = 0.15  # after a pause this long, pending messages are handled before any timeout is evaluated
+TIMER_S = 0.02  # the resolution of heartbeat and election timers, and a candidate's polling interval
+APPLY_ENTRIES_MAX = 512  # per tick, so that a long backlog does not delay heartbeats (D5)
 
 
 class RaftNode:
-    """`start`: the snapshot that the state of `machine` is from. One thread calls everything; others may ask `leader` and `connected`."""
+    """A Raft node. `start` is the snapshot from which `machine` was loaded.
+
+    One thread calls all methods. Other threads may call `library.leader` and `library.connected`.
+    """
 
     def __init__(
         self,
@@ -68,16 +72,16 @@ class RaftNode:
         self._name = environment.node
         self._clock, self._links, self._config = environment.clock, environment.links, environment.config
         self._ticked_at = self._clock()
-        self.before_wait: Callable[[float], float] = lambda wait_s: wait_s  # callers hear what was answered
+        self.before_wait: Callable[[float], float] = lambda wait_s: wait_s  # hook that wakes callers with answers
 
     # -- for the owner
 
     def members_at(self, index: int) -> tuple[str, ...]:
-        """The group as of the committed entry `index`."""
+        """Return the members as of the committed entry `index`."""
         return self.log.groups.at(index)
 
     def step(self, wait_s: float) -> None:
-        """One tick. Raises what ends this node: damage, divergence, an I/O error."""
+        """Run one tick. An exception, such as corruption, divergence or an I/O error, means that the node must stop."""
         now = self._clock()
         if now - self._ticked_at > LATE_S:
             self.receive(0.0)
@@ -91,12 +95,12 @@ class RaftNode:
             raise self._handlers.broken
 
     def heard_of(self, leader: str, now: float) -> None:
-        """A node without a vote may have been told of others than the leader, who give it no log."""
+        """Dial the leader that a ping named. A non-voting node may know only followers, which do not send the log."""
         if self.library.leader() is None and self._name not in self.library.members:
             self._peers.invite([leader], now)
 
     def compact(self, index: int) -> None:
-        """A snapshot at `index` is on disk: forget what it covers, but for a tail for followers that lag a little."""
+        """Drop the entries that the stored snapshot at `index` covers, except for a tail for lagging followers."""
         journal = self.log.journal
         first = journal[0][1]
         keep_from = min(index, self.library.last_applied) - self._config.kept_entries
@@ -125,13 +129,13 @@ class RaftNode:
     def become_leader(self) -> None:
         self.replication.begin()
         self.log.urgent = True
-        self.log.caught_up()  # elected by every member, or by those who lost nothing
+        self.log.caught_up()  # elected by all members, or by members that have lost no data
         self.library.begin_to_lead()
-        if len(self.library.members) == 1:  # the library counts in this very tick, and only this node's entry
+        if len(self.library.members) == 1:  # the library commits in this same tick, counting only this node
             self.log.flush()
 
     def apply_committed(self) -> bool:
-        """A bounded part of what is committed."""
+        """Apply up to `APPLY_ENTRIES_MAX` committed entries. Return whether to send the commit index immediately."""
         library, journal = self.library, self.log.journal
         first, applied = journal[0][1], library.last_applied
         until = min(library.commit_index, applied + APPLY_ENTRIES_MAX)
@@ -139,7 +143,7 @@ class RaftNode:
             command, _, term = journal[index - first]
             try:
                 self._machine.apply(command, index, term)
-            except Exception as error:  # whatever it is: this replica must not go on with half an effect (D2)
+            except Exception as error:  # after any error, the command may be half applied, so the node must stop (D2)
                 self._handlers.broken = error
                 raise
             library.last_applied = index
@@ -176,7 +180,7 @@ class RaftNode:
         self.log.flush()
 
     def _is_busy(self) -> bool:
-        """The next tick has work that needs no message."""
+        """Return whether the next tick has work to do without receiving a message."""
         library = self.library
         return (
             self._handlers.broken is not None
@@ -186,5 +190,5 @@ class RaftNode:
         )
 
     def _is_alone(self) -> bool:
-        """Its own flush is a majority: no answer will wake it."""
+        """Return whether this leader is the only member, so that its flush commits entries and no answer wakes it."""
         return self.library.is_leader() and self.log.disk_full is None and len(self.library.members) == 1

@@ -1,8 +1,9 @@
-"""What a node starts from: its newest snapshot and the log behind it, brought together (pure but for the journal it corrects).
+"""Reconciles the newest snapshot with the journal at startup (pure, except that it corrects the journal).
 
-B2: a snapshot newer than the head of the log never costs entries. The log stays whole if it holds the snapshot's last entry, and is
-begun anew from the snapshot if it ends before it or differs there: then the snapshot was installed, and a crash came before the
-log was. A log that begins after its snapshot, or after entry 1 without one, has lost a file: refused.
+A snapshot that is newer than the start of the log never causes entries to be lost (B2). The log is kept if it contains
+the snapshot's last entry. If it ends earlier or differs at that index, the node crashed while installing the snapshot,
+and the log restarts from the snapshot. A log that starts after the snapshot, or after entry 1 without a snapshot, has
+lost a file and is refused.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from quorate.consensus.storage.snapshots import Snapshot
 
 
 def align(journal: Journal, start: Snapshot | None) -> None:
-    """Raises `DataDirectoryError`."""
+    """Make the journal consistent with the snapshot. Raise `DataDirectoryError` if there is a gap between them."""
     if start is None:
         if len(journal) and journal[0][1] > 1:
             raise DataDirectoryError(f"the journal begins at entry {journal[0][1]}, but there is no snapshot: {REJOIN}")
@@ -34,7 +35,7 @@ def align(journal: Journal, start: Snapshot | None) -> None:
 
 
 def group_log(journal: Journal, founders: tuple[str, ...], start: Snapshot | None) -> GroupLog:
-    """The group that was in force when the node ended: that of the last change in its log, committed or not."""
+    """Rebuild the membership history. The last change in the log applies, whether or not it is committed."""
     groups = GroupLog(tuple(sorted(founders)))
     if start is not None:
         groups = GroupLog(start.head.members, start.head.last[1])

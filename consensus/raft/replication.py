@@ -1,9 +1,13 @@
-"""A leader's side of the log: what each follower gets next, and what its answers mean (pure but for the ports it sends through).
+"""The leader's side of replication: decides what each follower gets next, and handles its answers.
 
-`next_index` and `match_index` are the library's own tables (it counts the second for commits), keyed by its nodes. Entries are
-pipelined: `next_index` moves on when they are sent, and comes back only when a follower says that it lacks something before (E1).
-What is on its way is bounded. A follower that lags behind what is in memory gets a snapshot, chunk by chunk; while its window is full it
-gets one probe a heartbeat and not a loop of empty messages (E3).
+The module is pure, except for the `send` function and the snapshot store that it is given. `next_index` and
+`match_index` are the library's own tables, keyed by its nodes. The library computes the commit index from
+`match_index`.
+
+Entries are pipelined: `next_index` advances when they are sent, and moves back only when a follower reports a mismatch
+(E1). The number of messages in flight is bounded. A follower that needs entries that are no longer in memory gets a
+snapshot in chunks. While its window is full, it gets one probe per heartbeat instead of a busy loop of empty messages
+(E3).
 """
 
 from __future__ import annotations
@@ -16,20 +20,21 @@ from quorate.consensus.raft.append_check import Log, LogEntry, term_at
 from quorate.consensus.raft.snapshot_transfer import CHUNK_BYTES, Transfer
 from quorate.consensus.storage.snapshots import SnapshotStore
 
-UNANSWERED_MAX = 32  # messages with entries on their way to one follower
-REFUSALS_MAX = 2  # of one snapshot by one follower
-BATCH_BYTES_MAX = 256 * 1024  # of one message, a quarter of the largest frame
+UNANSWERED_MAX = 32  # messages with entries in flight to one follower
+REFUSALS_MAX = 2  # times that a follower may discard a snapshot before a new one is taken
+BATCH_BYTES_MAX = 256 * 1024  # per message; a quarter of the largest frame
 BATCH_ENTRIES_MAX = 512
 
 
 @dataclass(slots=True)
 class MessageNumbers:
-    """Numbers on everything that a leader sends, so that an answer counts for what it answers only.
+    """Numbers a leader's messages, so that each answer can be matched to its message.
 
-    Each message carries its term and a number that rises; the answer carries both back. An answer of another term is dropped (A3: an
-    acknowledgement of term 1 counted in term 3), and so is one to a message of a link that has ended since: the follower may have lost
-    power. An answer that asks the leader to go back counts once for each time it went back: those to messages sent before are stale, and
-    would send the same entries over and over (E1)."""
+    Each message has the term and an increasing number, and the answer returns both. An answer from another term is
+    dropped (A3). So is an answer to a message from an earlier connection, because the follower may have lost power
+    since. Once the leader has gone back after a mismatch, it ignores mismatches for messages that it sent before that.
+    They are stale, and would make it resend the same entries repeatedly (E1).
+    """
 
     sent: int = 0
     _linked_at: dict[str, int] = field(default_factory=dict)
@@ -37,12 +42,12 @@ class MessageNumbers:
     _on_their_way: dict[str, list[int]] = field(default_factory=dict)
 
     def begin(self) -> None:
-        """A new leadership; its numbers go on from those of the last."""
+        """Start a new term as leader. The numbering continues from the previous term."""
         self._went_back_at.clear()
         self._on_their_way.clear()
 
     def next(self) -> int:
-        """For a new message; the same one may go to several peers."""
+        """Return the number for a new message. The same message may go to several peers."""
         self.sent += 1
         return self.sent
 
@@ -50,7 +55,7 @@ class MessageNumbers:
         self._on_their_way.setdefault(peer, []).append(number)
 
     def unanswered(self, peer: str) -> int:
-        """Messages with entries on their way to `peer`."""
+        """Return the number of messages with entries that are in flight to `peer`."""
         return len(self._on_their_way.get(peer, ()))
 
     def is_current(self, peer: str, echo: int) -> bool:
@@ -62,7 +67,7 @@ class MessageNumbers:
             self._on_their_way[peer] = [number for number in waiting if number > echo]
 
     def may_go_back(self, peer: str, echo: int) -> bool:
-        """True once for each time: afterwards only answers to later messages may ask again."""
+        """Return whether to go back for this mismatch. If so, mismatches for all messages sent so far become stale."""
         if echo <= self._went_back_at.get(peer, 0):
             return False
         self._went_back_at[peer] = self.sent
@@ -70,13 +75,13 @@ class MessageNumbers:
         return True
 
     def forget(self, peer: str) -> None:
-        """The link came or went: what was on its way is not answered any more."""
+        """Ignore answers to all messages sent so far, because the connection has opened or closed."""
         self._on_their_way.pop(peer, None)
         self._linked_at[peer] = self.sent
 
 
 class Replication:
-    """Begun anew with each leadership by `begin`."""
+    """The replication state of all followers. `begin` resets it whenever this node becomes the leader."""
 
     def __init__(
         self,
@@ -107,7 +112,7 @@ class Replication:
         self._transfers.clear()
 
     def link_changed(self, node: Any) -> None:
-        """The link came or went: what was on its way is void, and so is what the node once said to have (it may have lost power)."""
+        """Reset a node's progress after its connection has opened or closed, because it may have lost power."""
         self.numbers.forget(node.id)
         self._caught_up.discard(node)
         if node in self.match_index:
@@ -115,7 +120,7 @@ class Replication:
             self.next_index[node] = self._log[-1][1] + 1
 
     def include(self, node: Any) -> None:
-        """A new member; the entries that it acknowledged as a learner count."""
+        """Start tracking a new member. Entries that it acknowledged as a learner still count."""
         self.next_index.setdefault(node, self._log[-1][1] + 1)
         self.match_index.setdefault(node, 0)
 
@@ -126,15 +131,21 @@ class Replication:
             transfer.file.close()
 
     def missing_entries(self, node: Any) -> int | None:
-        """None: unknown, or it would not help to elect a leader yet (a member that does not vote could leave the group without one)."""
+        """Return how many entries a node lacks, or `None` if it has not reported that it has caught up.
+
+        Until then it does not vote normally, so adding it could leave the group unable to elect a leader.
+        """
         return self._log[-1][1] - self.match_index[node] if node in self._caught_up else None
 
     def begin_round(self) -> None:
-        """Until the next round followers at the same index get the same message, which is then encoded once."""
+        """Start a round of sends, in which followers at the same index share one message that is encoded once."""
         self._round.clear()
 
     def send_to(self, node: Any, *, term: int, commit_index: int, beat: bool, now: float) -> None:
-        """All that `node` lacks, as far as its window allows. Without anything: a heartbeat if `beat`, else the commit index only."""
+        """Send `node` the entries that it lacks, as far as its window allows.
+
+        If no entries are sent, send a heartbeat if `beat` is true, and otherwise only the commit index.
+        """
         if node not in self.next_index:
             return
         if self.next_index[node] <= self._log[0][1]:
@@ -156,7 +167,7 @@ class Replication:
             self._send(node.id, self._append(next_index, term, commit_index, quiet=not beat, empty=True))
 
     def answered(self, node: Any, message: dict[str, Any], now: float) -> None:
-        """`message` is of this term. Raises `ValueError` for an answer that claims what was never sent."""
+        """Handle an answer from this term. Raise `ValueError` if it acknowledges an entry that was never sent."""
         echo = message["echo"]
         if node not in self.next_index or not self.numbers.is_current(node.id, echo):
             return
@@ -180,7 +191,7 @@ class Replication:
             self.next_index[node] = max(next_index, self.match_index[node] + 1)
 
     def needs_new_snapshot(self) -> bool:
-        """A follower keeps throwing away the one that is sent: its bytes may have rotted here."""
+        """Return whether a follower keeps discarding the snapshot, which suggests that the local file is corrupt."""
         return any(transfer.begun_anew >= REFUSALS_MAX for transfer in self._transfers.values())
 
     def _append(

@@ -1,8 +1,8 @@
-"""A snapshot on its way to one follower: which chunk is sent next (pure but for reading the file through its port).
+"""Decides which chunk of a snapshot to send to a follower next (pure, except for reading the given file).
 
-Chunks are numbered by their offset, and the follower answers with how far it has got, so that a transfer goes on where it stood after a
-lost chunk, a lost link or a leader's pause. A window of chunks is on its way; without progress the leader goes back to what was
-acknowledged.
+Chunks are identified by their offset, and the follower answers with the number of bytes that it has. A transfer
+therefore resumes after a lost chunk, a lost connection or a pause of the leader. A window of chunks is in flight.
+Without progress, the leader resends from the acknowledged offset.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 CHUNK_BYTES = 128 * 1024  # an eighth of the largest frame
-WINDOW_CHUNKS = 8  # on their way to one follower, below the bound of its out-queue
+WINDOW_CHUNKS = 8  # in flight to one follower; this stays below the limit of the connection's send buffer
 RESEND_AFTER_S = 1.0
 
 
@@ -28,24 +28,24 @@ class SnapshotFile(Protocol):
     def sha256(self) -> bytes: ...
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Empty: it cannot be read now."""
+        """Return a part of the file, or empty bytes if it cannot be read now."""
 
     def close(self) -> None: ...
 
 
 @dataclass(slots=True)
 class Transfer:
-    """`file` towards one follower, begun at `progress_at`."""
+    """The transfer of `file` to one follower. `progress_at` is the time of its start, last progress or last resend."""
 
     file: SnapshotFile
     progress_at: float
     chunk_bytes: int = CHUNK_BYTES
     sent: int = 0
     acknowledged: int = 0
-    begun_anew: int = 0  # how often the follower threw it away: it restarted, or the file is damaged
+    begun_anew: int = 0  # how often the follower discarded the file, because it restarted or the file is corrupt
 
     def chunks(self, now: float) -> list[dict[str, Any]]:
-        """What to send now; the caller adds its term. Empty while the window is full, or the file cannot be read."""
+        """Return the chunks to send now, without a term. There are none if the window is full or the read fails."""
         if now - self.progress_at > RESEND_AFTER_S:
             self.sent, self.progress_at = self.acknowledged, now
         chunks = []
@@ -58,13 +58,13 @@ class Transfer:
         return chunks
 
     def probe(self) -> dict[str, Any]:
-        """Carries no data: tells the follower that the leader lives, and asks how far it is."""
+        """Return an empty chunk, which serves as a heartbeat and asks the follower for its offset."""
         return self._message(self.acknowledged, b"")
 
     def answered(self, offset: int, now: float) -> None:
         if offset > self.acknowledged:
             self.progress_at = now
-        elif offset < self.acknowledged:  # the follower began anew
+        elif offset < self.acknowledged:  # the follower started over
             self.sent = offset
             self.begun_anew += 1
         self.acknowledged = offset
