@@ -1,9 +1,10 @@
-"""Calls of one kind become one command, and each gets its part of the answer (pure).
+"""Merges calls of the same kind into one command, and gives each call its part of the answer (pure).
 
-Applying one command with 32 keys costs a fraction of 32 commands with one key each, and that on every node. So calls whose answer is a
-row for each key (claim, release, fail) share a command, as long as no key comes twice: calls of one kind on one key stay in their order.
-Calls of different kinds have none among themselves: all of them are on their way at once.
-If the ledger refuses a shared command, one of the calls is at fault: none took effect, and each is proposed again on its own.
+On every node, one command with 32 keys is much cheaper to apply than 32 commands with one key. Calls that are answered
+per key (claim, release, fail) therefore share a command, unless a key would appear twice. Calls of the same kind on the
+same key keep their order. Calls of different kinds are concurrent and have no defined order.
+
+If the ledger refuses a merged command, none of its calls has taken effect, and each is proposed again separately.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from typing import Any
 
 from quorate.consensus.ledger.commands import Opcode
 
-MERGED_KEYS_MAX = 4096  # what one command may name
+MERGED_KEYS_MAX = 4096  # the most keys in one merged command
 
 
 @dataclass(frozen=True, slots=True)
 class MergeableCommand:
-    """`pairs`: (key, number) with rising keys. The command is `[opcode, session, pairs]`, its answer `stride` values for each key."""
+    """The command `[opcode, session, pairs]`, whose answer has `stride` values per key. `pairs` is sorted by key."""
 
     opcode: Opcode
     pairs: Sequence[tuple[int, int]]
@@ -28,7 +29,7 @@ class MergeableCommand:
 
 @dataclass(frozen=True, slots=True)
 class AnswerPlace:
-    """Where the answer of a call is: the whole of the answer of `command`, or the rows of these keys."""
+    """Locates a call's answer: the whole answer of `command`, or its rows at `places` if the command is shared."""
 
     command: int
     shared: bool = False
@@ -46,7 +47,7 @@ class AnswerPlace:
 
 
 class CommandBatch:
-    """The commands of one entry: add the calls in their order, then `finish`."""
+    """The commands of one entry. Add the calls in order, then call `finish`."""
 
     def __init__(self, session: int) -> None:
         self._session = session
@@ -56,7 +57,7 @@ class CommandBatch:
         self._shared: list[tuple[int, dict[int, int]]] = []
 
     def add(self, command: list[Any]) -> None:
-        self._open.pop(command[0], None)  # calls on one key that follow must not go before this one
+        self._open.pop(command[0], None)  # later calls of this kind must not be merged ahead of this one
         self._members.append((len(self._commands), None))
         self._commands.append(command)
 
@@ -74,7 +75,7 @@ class CommandBatch:
         self._members.append((shared[0], wanted))
 
     def finish(self) -> tuple[list[list[Any]], list[AnswerPlace]]:
-        """The commands, and for each call, in the order they were added, where its answer will be."""
+        """Return the commands, and the location of each call's answer in the order in which the calls were added."""
         ranks: dict[int, dict[int, int]] = {}
         for place, numbers in self._shared:
             keys = sorted(numbers)

@@ -1,12 +1,13 @@
-"""Calls in, Raft entries out, each call gets its part of the answers: a pure core (time is an argument).
+"""Batches calls into Raft entries and distributes the answers (pure; the time is an argument).
 
-Calls gather while entries are in flight, so that a busy group commits many calls at once and an idle one commits each at once; calls of one
-kind share a command (command_batch.py). An entry without an answer is proposed again under the same (proposer, seq); the ledger applies it
-once. A call ends exactly once: answered, refused (never proposed, or the ledger said so) or unknown (proposed, no answer before its
-deadline).
+Calls accumulate while entries are in flight, so a busy group commits many calls together and an idle group commits each
+one immediately. Calls of the same kind share a command (`command_batch.py`). An unanswered entry is proposed again
+under the same (proposer, seq), and the ledger applies it only once.
 
-What became unknown is kept for a while, with its answer if that comes late: `repeat` asks for it again under the same id. The
-ledger keeps the answer too, because `answered_below` stays below every entry that is kept here.
+Every call ends exactly once: with an answer, refused (never proposed, or rejected by the ledger), or with an unknown
+outcome (proposed, but not answered by its deadline). An entry with an unknown outcome is kept for a while, with its
+answer if that arrives late, so that `repeat` can ask for it under the same ID. The ledger keeps the answer too, because
+`answered_below` never passes an entry that is kept here.
 """
 
 from __future__ import annotations
@@ -26,30 +27,30 @@ WINDOW_ENTRIES_MAX = 16
 ENTRY_CALLS_MAX = 1024
 CALLS_MAX = 100_000
 CALLS_BYTES_MAX = 64 << 20
-GATHER_S = 0.002  # about what an entry takes: longer only delays, shorter makes entries of few calls
+GATHER_S = 0.002  # about the latency of an entry; a longer wait only adds delay, and a shorter one makes small batches
 REPEAT_FIRST_S = 0.3
 REPEAT_LAST_S = 2.0
-UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger holds the answers from the oldest of them on
+UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger stores all answers from the oldest of these on
 UNKNOWN_KEPT_S = 60.0
-# With `--sync interval` a power cut may lose these: docs/develop/consensus.md says how they are made good.
+# With `--sync interval`, a power failure may lose these commands. docs/develop/consensus.md describes the recovery.
 LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
 REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Call:
-    """`command(session)` builds the ledger command. `end(answer, error)` is called exactly once."""
+    """One call. `command(session)` builds its ledger command, and `end(answer, error)` is called exactly once."""
 
     command: Callable[[int], list[Any]]
     end: Callable[[Any, ConsensusError | None], None]
     deadline: float
     size_bytes: int = 32  # an upper estimate of the encoded command
     needs_session: bool = False
-    urgent: bool = False  # its entry is flushed before it is acknowledged, whatever is in it
-    alone: bool = False  # a change of the group travels in an entry of its own
-    mergeable: MergeableCommand | None = None  # the same command, in the form that may be shared
-    opens_session: bool = False  # the others wait for it: without a session nothing takes effect
-    opcode: int = 0  # of a command that not every member may know
+    urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
+    alone: bool = False  # a membership change needs an entry of its own
+    mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
+    opens_session: bool = False  # all other calls wait for this one, because they need an open session to take effect
+    opcode: int = 0  # set for commands that some members may not support
     ended: bool = False
 
     def finish(self, answer: Any, error: ConsensusError | None) -> None:
@@ -63,13 +64,13 @@ class Call:
 
 @dataclass(slots=True, kw_only=True)
 class _InFlight:
-    calls: dict[int, Call]  # position in the entry -> the call that waits for its answer
-    places: list[AnswerPlace]  # position -> where its answer is
+    calls: dict[int, Call]  # the calls that still wait for an answer, by position in the entry
+    places: list[AnswerPlace]  # the location of each call's answer, by position
     data: bytes
     repeat_at: float
     wait_s: float = REPEAT_FIRST_S
-    unknown: bool = False  # one of its calls ended so
-    session: int | None = None  # in which it was proposed
+    unknown: bool = False  # whether one of its calls has ended with an unknown outcome
+    session: int | None = None  # the session in which the entry was proposed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,7 +91,7 @@ class GroupCommit:
     next_seq: int = 1
     unknown: dict[int, _Unknown] = field(default_factory=dict)
     _proposed_at: float = float("-inf")
-    _check_at: float = float("inf")  # no deadline is earlier
+    _check_at: float = float("inf")  # a lower bound on the next deadline
 
     def add(self, call: Call) -> None:
         if len(self.waiting) >= CALLS_MAX or self.waiting_bytes + call.size_bytes > CALLS_BYTES_MAX:
@@ -106,13 +107,13 @@ class GroupCommit:
             self._check_at = min(self._check_at, call.deadline)
 
     def add_first(self, call: Call) -> None:
-        """The node's own: a few small ones, on which all others depend. However many of those wait, these are neither refused nor late."""
+        """Queue one of the node's few internal calls at the front, ignoring the limits, since all others need them."""
         self.waiting.appendleft(call)
         self.waiting_bytes += call.size_bytes
         self._check_at = min(self._check_at, call.deadline)
 
     def repeat(self, call_id: str, call: Call, now: float) -> None:
-        """`call.command` is not used: the bytes of the unknown call go out again, under the same (proposer, seq)."""
+        """Repeat a call by resending its original entry under the same (proposer, seq). `call.command` is not used."""
         try:
             proposer, seq, position = (int(part) for part in call_id.split("-"))
         except ValueError:
@@ -139,7 +140,7 @@ class GroupCommit:
             self._check_at = min(self._check_at, call.deadline)
 
     def propose(self, now: float, time_ms: int) -> list[bytes]:
-        """New entries and repeats that are due. Call only while a leader is known; all returned bytes must be proposed."""
+        """Return the new entries and due repeats, all of which must be proposed. Call only while a leader is known."""
         out: list[bytes] = []
         for entry in self.in_flight.values():
             if entry.repeat_at <= now:
@@ -159,7 +160,7 @@ class GroupCommit:
         return out
 
     def _entry(self, calls: list[Call], now: float, time_ms: int) -> bytes | None:
-        """None: the calls cannot be logged, and were refused."""
+        """Encode the calls as an entry and track it. If they cannot be encoded, refuse them and return `None`."""
         seq, batch = self.next_seq, CommandBatch(self.session or 0)
         for call in calls:
             if call.mergeable is None:
@@ -187,9 +188,12 @@ class GroupCommit:
         return data
 
     def gathers(self, now: float) -> bool:
-        """An entry costs nearly the same for one call as for many, and a caller that was answered is likely to call again. So no entry is
-        made until as many calls wait as are on their way, or an answer came, or `GATHER_S` has passed: two halves of the callers take
-        turns."""
+        """Return whether to wait for more calls before building the next entry.
+
+        An entry costs nearly the same for one call as for many, and a caller that gets an answer is likely to call
+        again. The wait ends when as many calls are queued as are in flight, or after `GATHER_S`. Under load, two halves
+        of the callers thus take turns.
+        """
         if not self.in_flight or now - self._proposed_at >= GATHER_S:
             return False
         return len(self.waiting) < sum(len(entry.calls) for entry in self.in_flight.values())
@@ -216,7 +220,7 @@ class GroupCommit:
         return calls
 
     def answered(self, seq: int, answers: list[Any] | None, now: float) -> None:
-        """The own replica has applied entry `seq`. A second application changes nothing."""
+        """End the calls of entry `seq`, which the local replica has applied. Calling this again changes nothing."""
         if seq in self.unknown and answers is not None:
             self.unknown[seq] = replace(self.unknown[seq], answers=answers)
         entry = self.in_flight.pop(seq, None)
@@ -237,11 +241,11 @@ class GroupCommit:
             if not isinstance(answer, dict):
                 call.finish(answer, None)
             elif call.needs_session and has_code(answer, RefusalCode.SESSION_CLOSED) and call.deadline > now:
-                if entry.session == self.session:  # else a late answer of one that was left before
+                if entry.session == self.session:  # otherwise this is a late answer from an earlier session
                     self.session = None
-                again.append(call)  # not applied: the same call goes out again in the next session
+                again.append(call)  # it had no effect, so it is sent again in the next session
             elif place.shared and call.deadline > now:
-                call.mergeable = None  # one of those that shared the command is at fault: now each for itself
+                call.mergeable = None  # one of the merged calls is invalid, so each is sent again separately
                 again.append(call)
             else:
                 _finish(call, answer)
@@ -250,7 +254,7 @@ class GroupCommit:
         self._check_at = min([self._check_at, *(call.deadline for call in again)])
 
     def regrouped(self, group: tuple[str, ...], now: float) -> None:
-        """Another change of the group may have come before those that are open here. They end, as a repeat could undo a later one."""
+        """End all pending membership changes after the members may have changed, so that none undoes a later change."""
         for call in self.waiting:
             if call.alone:
                 _finish_change(call, group)
@@ -304,7 +308,7 @@ class GroupCommit:
             del self.unknown[min(self.unknown)]
 
     def end_all(self, reason: str) -> None:
-        """The owner stops: what was not proposed is refused, what was is unknown."""
+        """End all calls at shutdown. Queued calls are refused, and proposed calls get an unknown outcome."""
         for call in self.waiting:
             call.fail(Refused(reason))
         for entry in self.in_flight.values():

@@ -1,10 +1,10 @@
-"""Which sessions are still alive, by the leader's own monotonic clock (pure: `now` is an argument).
+"""Tracks session leases on the monotonic clock (pure; the time is an argument).
 
-A session renews itself through the log. The leader notes on its clock when it saw each renewal, anew in each leadership, and closes
-a session whose last one is `lease_s` plus a margin ago. No wall clock ends a session, and a new leader gives each session a whole lease.
+A node renews its session through the log. The leader notes when it saw each renewal, and closes a session that has not
+been renewed for `lease_s` plus a margin. A new leader gives every session a full lease. Wall clocks play no part.
 
-A leader that stood still itself (SIGSTOP, a frozen machine, a thread that was held up) has not heard the renewals of that time: they
-wait in its sockets and queues. So only time in which it looked counts against a session.
+A leader that was paused (by SIGSTOP, a frozen machine or a blocked thread) has not seen the renewals from that time,
+which still wait in its sockets and queues. The pause therefore does not count against any session.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-LOOK_EVERY_S = 0.5  # how often the leader judges
-LOOKS_APART_S = 2 * LOOK_EVERY_S  # what lies between two looks beyond this, it stood still
+LOOK_EVERY_S = 0.5  # how often the leader checks the leases
+LOOKS_APART_S = 2 * LOOK_EVERY_S  # any longer gap between two checks counts as a pause of the leader
 NOT_HELD = (0, 0.0)
 
 
@@ -22,10 +22,13 @@ class LeaseJudge:
     lease_s: float
     _term: int = 0
     _looked_at: float = float("-inf")
-    _seen: dict[int, tuple[int, float]] = field(default_factory=dict)  # session -> renewals, when
+    _seen: dict[int, tuple[int, float]] = field(default_factory=dict)  # by session: renewals, and when first seen
 
     def overdue(self, term: int, open_sessions: Iterable[tuple[int, int]], now: float) -> list[int]:
-        """`open_sessions`: (number, renewals) as applied here. A session is named once a lease, until it is closed."""
+        """Return the sessions whose lease has expired. Each is reported once per lease period until it is closed.
+
+        `open_sessions` has the `(number, renewals)` of each open session in the local replica.
+        """
         if term != self._term:
             self._term = term
             self._seen.clear()
@@ -48,9 +51,11 @@ class LeaseJudge:
 
 @dataclass(slots=True)
 class OwnLease:
-    """How long this node may rely on its session: counted from when the renewal was *sent*, so that it ends before the leader's.
+    """The time until which this node may rely on its session.
 
-    `held`: the session and when its lease ends. Both are replaced together, so that another thread never reads the end of another session.
+    The lease is counted from when the renewal was *sent*, so it ends before the leader closes the session. `held` is
+    the session and the end of its lease. They are replaced together, so that another thread always reads a matching
+    pair.
     """
 
     lease_s: float
@@ -60,7 +65,7 @@ class OwnLease:
         self.held = session, sent_at + self.lease_s
 
     def renewed(self, session: int, sent_at: float) -> None:
-        """An answer may come late: it changes nothing of another session, and never shortens."""
+        """Extend the lease. A late answer never shortens it, and is ignored if it is for another session."""
         held, until = self.held
         if session == held:
             self.held = session, max(until, sent_at + self.lease_s)

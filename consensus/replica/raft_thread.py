@@ -1,7 +1,7 @@
-"""The one thread that owns a replica: the log, the ledger, the calls in flight and this node's session (shell).
+"""The thread that owns a replica: its log, ledger, calls in flight and session (shell).
 
-Callers put calls into its queue; it hands them to the replica and ticks it. Each call ends by its deadline. When the thread dies of a
-fault, all calls end, `on_failure` hears of it, and later calls are refused.
+Callers put calls into a queue, and the thread passes them to the replica and runs its ticks. Each call ends by its
+deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused.
 """
 
 from __future__ import annotations
@@ -32,15 +32,18 @@ from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.links import SocketLinks
 
 LOG = logging.getLogger("quorate.consensus")
-STEP_S = 0.12  # the longest wait of a tick; heartbeats and elections have their own time
+STEP_S = 0.12  # the longest wait in a tick; heartbeats and elections have their own timers
 STOP_WITHIN_S = 10.0
-HAND_OVER_S = 0.5  # a leader that stops waits this long for another
+HAND_OVER_S = 0.5  # how long a stopping leader waits for a successor
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class RaftThread:
-    """Raises at once when the directory, the port or the certificates are at fault. Any thread may read `ledger`, one call at a time;
-    of `replica` only plain numbers."""
+    """Runs a `Replica`. The constructor raises if the directory, the port or the certificates cannot be used.
+
+    Any thread may read `ledger`, though separate reads may see different states. Other threads may read only simple
+    values from `replica`.
+    """
 
     def __init__(
         self,
@@ -64,12 +67,12 @@ class RaftThread:
         self.failure: BaseException | None = None
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
-        self._held: deque[Call] = deque()  # until every member has reported its version
+        self._held: deque[Call] = deque()  # calls that wait until every member has reported its version
         self._messages = MessageQueue()
         self._woken = False
-        self._ended = ""  # how, once the thread has ended
+        self._ended = ""  # the reason, once the thread has ended
         self._stopping = threading.Event()
-        self._successor: str | None = None  # to whom this node hands its leadership now
+        self._successor: str | None = None  # the target of a leadership transfer in progress
         storage = open_storage(
             DirectoryDisk(directory),
             cluster=cluster,
@@ -117,15 +120,17 @@ class RaftThread:
         return None if identity is None else identity.ends
 
     def call(self, call: Call, call_id: str | None = None) -> None:
-        """Any thread. `call_id`: repeat that unknown call. It ends by its deadline, or at once when the thread is not running or its
-        queue is full."""
+        """Queue a call, or with `call_id` repeat one whose outcome is unknown. Any thread may call this.
+
+        The call ends by its deadline. It is refused immediately if the thread is not running or the queue is full.
+        """
         if self.failure is not None or self._stopping.is_set():
             call.fail(Refused(f"the key service of {self.node} is not running"))
         elif self._calls.qsize() + len(self._held) >= CALLS_MAX:
             call.fail(Refused(f"{CALLS_MAX} calls are already queued for the ledger: slow down and try again"))
         else:
             self._calls.put((call, call_id))
-            if self._ended:  # it has looked for calls for the last time, maybe before this one
+            if self._ended:  # the thread may have drained the queue for the last time before this call was added
                 self._refuse_waiting()
                 return
             self._wake()
@@ -140,11 +145,11 @@ class RaftThread:
 
     def _wake(self) -> None:
         if not self._woken:
-            self._woken = True  # a doubled wake is harmless, a lost one waits STEP_S
+            self._woken = True  # a duplicate wakeup is harmless, and a lost one costs at most STEP_S
             self._links.wake()
 
     def hand_over(self, successor: str, timeout_s: float) -> bool:
-        """Any other thread. False: this node still leads when the time is over."""
+        """Transfer leadership from another thread. Return false if this node is still the leader after the timeout."""
         deadline, library = time.monotonic() + timeout_s, self.replica.raft.library
         self._successor = successor
         while (leads := library.is_leader()) and time.monotonic() < deadline and self._thread.is_alive():
@@ -153,7 +158,7 @@ class RaftThread:
         return not leads
 
     def stop(self) -> None:
-        """Idempotent. A leader hands over first; open calls end as unknown or refused."""
+        """Stop the thread and end all open calls. A leader first transfers its leadership. This is idempotent."""
         self._stopping.set()
         if self._thread.is_alive():
             self._links.wake()
@@ -170,7 +175,7 @@ class RaftThread:
             if replica.raft.library.is_leader() and len(replica.raft.library.members) > 1:
                 until = time.monotonic() + HAND_OVER_S
                 while replica.raft.library.is_leader() and time.monotonic() < until:
-                    replica.raft.proposals.hand_over()  # again, until one has every entry
+                    replica.raft.proposals.hand_over()  # repeated until a follower has every entry
                     self._step(STEP_S)
         except BaseException as error:
             self.failure = error
@@ -179,7 +184,7 @@ class RaftThread:
             self._end_calls()
             try:
                 replica.close()
-            except (OSError, ValueError) as error:  # the fault that ended the thread, met again
+            except (OSError, ValueError) as error:  # probably the same error that ended the thread
                 self.failure = self.failure or error
             self._background.shutdown(wait=True, cancel_futures=True)
 

@@ -1,10 +1,12 @@
-"""A node without threads: the ledger, the log under it, the calls in flight, this node's session, snapshots.
+"""One node without threads: the ledger, its log, the calls in flight, the node's session and snapshots.
 
-Everything of the world comes in through the constructor: disk (inside `storage`), links, clocks, chance, and an executor for the file
-work of snapshots. So the same code runs under `RaftThread` in production and under the simulator, millions of steps by seed.
+All external dependencies are constructor arguments: the disk (inside `storage`), links, clocks, randomness, and an
+executor that writes snapshots. The same code therefore runs under `RaftThread` in production and deterministically in
+the simulator.
 
-A tick: calls become entries while a leader is known; the log moves one step (raft_node.py); what was applied ends calls.
-Duties of order are in the parts: group_commit.py (a call ends once), durable_log.py (disk before messages), snapshot_job.py (frozen state).
+In each tick, calls become entries if a leader is known, Raft advances one step (`raft_node.py`), and applied entries
+end their calls. The components enforce the ordering rules: a call ends once (`group_commit.py`), flushes precede
+messages (`durable_log.py`), and a snapshot is written from a frozen state (`snapshot_job.py`).
 
 A command that version 0.1 lacks must not reach such a node, which would refuse it and diverge. It is proposed only if
 every member has reported in a ping that it knows the command, or if the ledger itself keeps older nodes out.
@@ -41,7 +43,7 @@ REGULAR = REGULAR_URGENT[:1]
 
 
 class Replica:
-    """One owner calls `add` and `step`. `step` raises when the node must stop; then only `close` may follow."""
+    """A node that one thread drives with `add` and `step`. If `step` raises, only `close` may be called afterward."""
 
     def __init__(
         self,
@@ -64,8 +66,8 @@ class Replica:
         self.hashes = StateHashes(node)
         self.lease = OwnLease(config.lease_s)
         self.status = b""
-        self.newest_opcode = int(max(Opcode))  # that this program knows
-        self.peer_opcodes: dict[str, int] = {}  # and the others
+        self.newest_opcode = int(max(Opcode))  # the highest opcode that this version supports
+        self.peer_opcodes: dict[str, int] = {}  # the highest opcode that each peer has reported
         self.peer_status: dict[str, tuple[float, bytes]] = {}
         self.round_trips_ms: dict[str, float] = {}
         self._clock, self._wall, self._links = clock, wall, links
@@ -102,9 +104,9 @@ class Replica:
         self.group.repeat(call_id, call, self._clock())
 
     def step(self, wait_s: float) -> None:
-        """One tick, waiting `wait_s` at most for something to arrive."""
+        """Run one tick, waiting at most `wait_s` for a message."""
         now = self._clock()
-        self.group.expire(now)  # first: a process that was paused proposes nothing that its caller has given up
+        self.group.expire(now)  # first, so that a paused process does not propose calls that have timed out
         if self.raft.library.leader() is not None:
             self._keep_session(now)
             for command in self.group.propose(now, int(self._wall() * 1000)):
@@ -145,8 +147,8 @@ class Replica:
     def install(self, snapshot: Snapshot) -> None:
         self._load(snapshot)
         for seq, answers in self.ledger.stored_answers(self.group.proposer).items():
-            self.group.answered(seq, answers, self._clock())  # answered inside the snapshot
-        self.group.regrouped(self.ledger.members.nodes, self._clock())  # it may hide any number of changes
+            self.group.answered(seq, answers, self._clock())  # the snapshot includes this entry
+        self.group.regrouped(self.ledger.members.nodes, self._clock())  # the snapshot may include membership changes
 
     def proposes_soon(self) -> bool:
         return bool(self.group.waiting or self.group.in_flight)
@@ -186,7 +188,7 @@ class Replica:
         return None
 
     def _load(self, snapshot: Snapshot) -> None:
-        """Raises `DataDirectoryError`: the file is whole, so its writer was another version."""
+        """Load a verified snapshot. Raise `DataDirectoryError` if an incompatible version wrote it."""
         try:
             self.ledger.load(snapshot.sections)
         except (ValueError, TypeError, KeyError, IndexError) as error:
@@ -197,12 +199,12 @@ class Replica:
         self._exclude_old_peers()
 
     def _exclude_old_peers(self) -> None:
-        """Enforce the ledger's minimum protocol immediately, before an old follower learns that the entry is committed."""
+        """Enforce the ledger's minimum protocol now, before an old follower learns that the entry is committed."""
         if (protocol := self.ledger.protocol_min) > self._protocol_min:
             self._protocol_min = protocol
             self._links.require(protocol)
 
-    # -- this node's session, and the leases of all
+    # -- this node's session, and the leases of all sessions
 
     def _keep_session(self, now: float) -> None:
         if self.group.session is None:
@@ -241,7 +243,7 @@ class Replica:
         def end(_: Any, error: ConsensusError | None) -> None:
             if error is None:
                 self.lease.renewed(session, sent_at)
-            elif not self.ledger.sessions.open(session):  # and not only our own queue that was full
+            elif not self.ledger.sessions.open(session):  # other errors, such as a timeout, do not end the session
                 self.lease.lost(session)
                 if self.group.session == session:
                     self.group.session = None

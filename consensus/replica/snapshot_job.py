@@ -1,8 +1,8 @@
-"""A snapshot in the making, a few milliseconds a tick: commits go on meanwhile (shell: it hands file work to an executor).
+"""Takes a snapshot incrementally, a few milliseconds per tick, while commits continue (shell).
 
-The state is frozen at one index (copy on write inside the ledger); each tick takes as many sections as fit in a few
-milliseconds and hands them to the executor, which writes them. The last piece of file work flushes, renames, and drops all but two. Only
-when that is done does the log lose what the snapshot covers.
+The ledger's state is frozen at one index with copy-on-write. Each tick serializes a section and passes it to a
+background executor, which writes it. The last background job flushes and renames the file, and deletes all but the
+newest two snapshots. Only then does the log drop the entries that the snapshot covers.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, SnapshotWriter
 
 LOG = logging.getLogger("quorate.consensus")
-SECTIONS_WAITING_MAX = 8  # handed over and not written yet
-SECTIONS_A_TICK = 1  # each takes the ledger a few milliseconds at most
+SECTIONS_WAITING_MAX = 8  # submitted to the executor but not yet written
+SECTIONS_A_TICK = 1  # serializing one takes a few milliseconds at most
 RETRY_S = 5.0  # after a full disk
 
 
@@ -28,7 +28,7 @@ class SnapshotJob:
     def __init__(
         self, store: SnapshotStore, background: Executor, config: LedgerConfig, *, index: int, now: float
     ) -> None:
-        """`index`: that of the snapshot which the node started from, 1 without one."""
+        """`index` is the index of the snapshot from which the node started, or 1 if there was none."""
         self._store, self._background, self._config = store, background, config
         self._begun_at = now
         self._last_index = index
@@ -40,16 +40,19 @@ class SnapshotJob:
         self._finish: Future[None] | None = None
 
     def want(self) -> None:
-        """One as soon as there is anything new."""
+        """Request a snapshot as soon as any new entry has been applied."""
         if self._writer is None:
             self._wanted = True
 
     def is_busy(self) -> bool:
-        """The next tick has sections to take: do not wait."""
+        """Return whether the next tick has a section to serialize and therefore should not wait."""
         return self._sections is not None and len(self._waiting) < SECTIONS_WAITING_MAX
 
     def step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
-        """The index of a snapshot that is finished, once. Raises `OSError` of the disk, but for a full one: that is tried again."""
+        """Advance the snapshot, and return its index once when it is finished.
+
+        Disk errors raise `OSError`, except for a full disk, after which the snapshot is retried later.
+        """
         try:
             return self._step(raft, ledger, now)
         except DiskFull as full:
@@ -103,7 +106,7 @@ class SnapshotJob:
         self._sections = iter(ledger.freeze())
 
     def abort(self) -> None:
-        """Nothing of an unfinished one remains; file work that runs ends first."""
+        """Discard the unfinished snapshot. Its file is removed after the pending writes have ended."""
         writer, self._writer, self._sections, self._finish = self._writer, None, None, None
         self._waiting.clear()
         if writer is not None:

@@ -1,8 +1,8 @@
-"""Finds a replica whose state differs from that of the majority (pure): nodes exchange hashes of their states at agreed indices.
+"""Detects a diverged replica by comparing state hashes with the other nodes (pure).
 
-The hash of a replica covers every applied entry and every answer given. Every `CHECKPOINT_ENTRIES` entries the value is kept and
-told to the peers with the pings. A node that finds a majority of the group agreeing on another value than its own stops: it must not answer
-from a state that no other node has.
+A replica's hash covers every applied entry and its answers. The hash is recorded every `CHECKPOINT_ENTRIES` entries and
+sent to the peers in pings. A node stops if a quorum agrees on a different hash, because it must not answer from a
+diverged state.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Collection
 from quorate.consensus.raft.elections import is_majority
 
 CHECKPOINT_ENTRIES = 64
-KEPT = 64  # checkpoints; a peer that lags more is compared when it has caught up
+KEPT = 64  # checkpoints; a peer that lags further is compared once it has caught up
 
 
 class StateHashes:
@@ -28,7 +28,7 @@ class StateHashes:
             self.heard(self._node, index, state_hash)
 
     def recent(self) -> list[tuple[int, bytes]]:
-        """The own newest checkpoints, for the next ping."""
+        """Return this node's newest checkpoints, for the next ping."""
         own = [(index, told[self._node]) for index, told in sorted(self._told.items()) if self._node in told]
         return own[-4:]
 
@@ -41,7 +41,7 @@ class StateHashes:
         self._told.setdefault(index, {})[node] = state_hash
 
     def verdict(self, group: Collection[str]) -> str | None:
-        """A sentence when this node is the one that differs."""
+        """Return an error message if a quorum agrees on a hash that differs from this node's, otherwise `None`."""
         for index, told in self._told.items():
             own = told.get(self._node)
             if own is None or len(set(told.values())) < 2:

@@ -1,8 +1,9 @@
 """Wakes the threads whose calls have ended, one after another (shell).
 
-An entry ends the calls of many threads at once. Woken together they all queue for the interpreter's lock, and the Raft thread behind them
-at each of its system calls. So they form chains: the Raft thread wakes the first of each, and each woken thread wakes the next before it
-goes on. A chain that stands still, because a thread in it gave up waiting, is woken as a whole by the Raft thread.
+One entry ends the calls of many threads. If they were woken together, they would all compete for the GIL and delay the
+Raft thread after each of its system calls. They therefore form chains: the Raft thread wakes the first thread of each
+chain, and each woken thread wakes the next before it continues. If a chain stalls because one of its threads has
+stopped waiting, the Raft thread wakes the rest.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from typing import Any
 
 from quorate.consensus.errors import ConsensusError
 
-CHAINS = 2  # at once: one runs while another wakes its next on the other core
+CHAINS = 2  # concurrent chains, so that one thread runs while another wakes its successor on a second core
 STANDSTILL_S = 0.005  # a chain of 64 threads takes about one millisecond
 
 
 class Waiter:
-    """One call of one thread. The Raft thread fills it in; `WakeupChains.pass_on` wakes."""
+    """One blocked call. The Raft thread stores the result, and `WakeupChains.pass_on` wakes the caller."""
 
     __slots__ = ("_lock", "_next", "answer", "error", "woken")
 
@@ -32,7 +33,7 @@ class Waiter:
         self.error: ConsensusError | None = None
 
     def wait(self, timeout_s: float) -> bool:
-        """False after `timeout_s` without an end."""
+        """Wait for the call to end, then wake the next thread in the chain. Return false on timeout."""
         ended = self._lock.acquire(timeout=timeout_s)
         self.woken = True
         if self._next is not None:
@@ -40,10 +41,10 @@ class Waiter:
         return ended
 
     def wake(self) -> None:
-        """Any thread, any number of times."""
+        """Wake the waiting thread. Any thread may call this, any number of times."""
         try:
             self._lock.release()
-        except RuntimeError:  # woken already, and not yet awake
+        except RuntimeError:  # already released, but the waiting thread has not run yet
             return
 
     def then(self, following: Waiter) -> None:
@@ -51,7 +52,7 @@ class Waiter:
 
 
 class WakeupChains:
-    """The Raft thread calls everything, from `adopt` to `close`; `ended` may be called by any thread."""
+    """The chains of waiters. Any thread may call `ended`; only the Raft thread calls the other methods."""
 
     def __init__(self) -> None:
         self._owner: int | None = None
@@ -62,7 +63,7 @@ class WakeupChains:
         self._owner = threading.get_ident()
 
     def close(self) -> None:
-        """Wakes all; what ends later is woken at once."""
+        """Wake all waiters. Calls that end later are woken immediately."""
         self._owner = None
         for chain in (self._ended, *(chain for _, chain in self._chains)):
             for waiter in chain:
@@ -77,7 +78,7 @@ class WakeupChains:
             waiter.wake()
 
     def pass_on(self, now: float) -> None:
-        """Wakes the first of all that ended since the last time, and every chain that stands still."""
+        """Wake all threads of stalled chains, and start new chains for the calls that have just ended."""
         chains = self._chains
         while chains and (chains[0][1][-1].woken or now - chains[0][0] > STANDSTILL_S):
             for waiter in chains.popleft()[1]:
@@ -94,6 +95,6 @@ class WakeupChains:
                 chain[0].wake()
 
     def before_wait(self, wait_s: float, now: float) -> float:
-        """`pass_on`, and how long the Raft thread may sleep while chains run."""
+        """Call `pass_on`, and return how long the Raft thread may sleep, which is shorter while chains are running."""
         self.pass_on(now)
         return min(wait_s, STANDSTILL_S) if self._chains else wait_s
