@@ -1,12 +1,12 @@
-"""Whose directory this is, and the opening of everything in it.
+"""Creates, validates and opens a node's data directory.
 
-The file `identity` is written last at the first start and names what must be there ever after: the vote slots and the journal; a part
-that is missing later is refused, never begun anew. It also keeps the founders of the group, the sync mode, and the boot id of the machine
-at the last start.
+The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
+too. If one is missing, the node refuses to start instead of recreating it. `identity` also stores the founding members,
+the sync mode, and the machine's boot ID at the last start.
 
-A node may lack what it once acknowledged when its directory is new (nobody knows whether it replaces a lost one), and under sync mode
-interval when the boot id is another one (the machine may have lost power, and with it the last interval of marks). It then must not help
-to elect a leader that lacks it too, until it has caught up: `Storage.must_catch_up`.
+A node may lack data that it once acknowledged in two cases: its directory is new and may replace a lost one, or it uses
+`--sync interval` and the boot ID has changed, so a power failure may have lost the latest marks. Until it has caught
+up, such a node must not help to elect a leader that lacks the data too (`Storage.must_catch_up`).
 """
 
 from __future__ import annotations
@@ -40,12 +40,16 @@ if sys.platform != "win32":
 
 IDENTITY_NAME = "identity"
 _IDENTITY_NEW_NAME = "identity.new"
-FIRST_START_NAME = "first-start"  # there while the first start is under way: what it left behind may be removed
+FIRST_START_NAME = "first-start"  # exists during the first start, so that a partial one can be cleaned up
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Storage:
-    """`must_catch_up`: this node may lack what it acknowledged. Call `caught_up` when it has it: until then every start says so."""
+    """An opened data directory.
+
+    `must_catch_up` means that this node may lack data that it acknowledged. It stays set across restarts until
+    `caught_up` is called.
+    """
 
     journal: Journal
     snapshots: SnapshotStore
@@ -63,7 +67,7 @@ class _Identity:
 
 
 def lock_directory(path: Path) -> IO[bytes]:
-    """Creates `path` if need be; the returned open file holds its lock until it is closed. Raises `DataDirectoryError`."""
+    """Create and lock a directory, or raise `DataDirectoryError`. Closing the returned file releases the lock."""
     if sys.platform == "win32":
         raise DataDirectoryError(f"data directory {path} cannot be locked on Windows: the key service needs Linux")
     try:
@@ -89,7 +93,10 @@ def open_storage(
     boot_id: str,
     segment_bytes_max: int = SEGMENT_BYTES_MAX,
 ) -> Storage:
-    """The first start creates, later ones check and repair; the founders are those of the first. Raises `DataDirectoryError`."""
+    """Create the storage on the first start, or validate and repair it on later ones.
+
+    `founders` is used only on the first start. An unusable directory raises `DataDirectoryError`.
+    """
     asked = _Identity(founders=tuple(founders), sync=sync, boot_id=boot_id, must_catch_up=True)
     try:
         return _open(disk, asked, cluster, node, segment_bytes_max)
@@ -119,7 +126,7 @@ def _open(disk: Disk, asked: _Identity, cluster: str, node: str, segment_bytes_m
     for name in (_IDENTITY_NEW_NAME, FIRST_START_NAME):
         if name in disk.names():
             disk.remove(name)
-    disk.sync_directory()  # also what a killed process renamed
+    disk.sync_directory()  # also makes the renames of a killed process durable
     journal = Journal(disk, reserve, cluster=cluster, node=node, segment_bytes_max=segment_bytes_max)
     snapshots = SnapshotStore(disk, cluster=cluster, node=node)
     _refuse_gap(journal, snapshots)
@@ -211,7 +218,7 @@ def _refuse_missing(disk: Disk) -> None:
 
 
 def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
-    """The entries must go on where the newest readable snapshot ends; without one they must begin at the beginning."""
+    """Require the journal to continue from the newest readable snapshot, or to start at entry 1 if there is none."""
     newest = snapshots.newest()
     if len(journal) == 0:
         if newest is None and not journal.is_blank:

@@ -1,9 +1,10 @@
-"""One directory of files as the storage sees it: a port, and its real form.
+"""The `Disk` interface to a directory of files, and its real implementation.
 
-All of `storage/` reads and writes through `Disk`, so that the simulation can lose what was not synced, tear a write, fill
-the disk or fail it. `DirectoryDisk` is the real form: plain `write`, `fdatasync`, `rename`, and `fsync` of the directory.
-A full disk is its own error, `DiskFull`, because it alone may be tried again, and a file for which the process has no descriptor free; what
-an `EIO` left behind nobody knows: `DiskFailed`.
+All of `storage/` reads and writes through `Disk`, so that the simulation can lose unflushed data, tear a write, fill
+the disk or make it fail. `DirectoryDisk` uses plain writes, `fdatasync`, `rename`, and `fsync` of the directory.
+
+Only a lack of space or of file descriptors may be retried (`DiskFull`). After any other error, such as `EIO`, the state
+of the file is unknown (`DiskFailed`).
 """
 
 from __future__ import annotations
@@ -20,8 +21,7 @@ _NO_DESCRIPTOR = {errno.EMFILE, errno.ENFILE}
 
 
 class DiskFull(OSError):
-    """No room (or no quota) for what had to be written, or no descriptor to open its file. Nothing was lost; the same call may be repeated
-    later."""
+    """There is no disk space, quota or file descriptor for a write. Nothing was lost, and the call may be retried."""
 
     def __init__(self, what: str, cause: OSError) -> None:
         why, do = "the disk is full", "free some disk space"
@@ -31,7 +31,7 @@ class DiskFull(OSError):
 
 
 class DiskFailed(OSError):
-    """A file could not be written, and not for want of room."""
+    """A file could not be written, for a reason other than a full disk."""
 
     def __init__(self, path: Path, error: OSError) -> None:
         super().__init__(error.errno, error.strerror)
@@ -42,13 +42,13 @@ class DiskFailed(OSError):
 
 
 def is_full(error: OSError) -> bool:
-    """It may be tried again."""
+    """Return whether the error is a lack of space or file descriptors, after which the call may be retried."""
     return error.errno in _FULL | _NO_DESCRIPTOR
 
 
 class DiskFile(Protocol):
     def write(self, data: bytes) -> None:
-        """Appends all of `data`; when it raises, a part may have been appended."""
+        """Append all of `data`. If this raises, a part of it may have been appended."""
 
     def write_at(self, offset: int, data: bytes) -> None: ...
     def size_bytes(self) -> int: ...
@@ -58,7 +58,7 @@ class DiskFile(Protocol):
 
 
 class Disk(Protocol):
-    """Names are file names in one directory."""
+    """The files of one directory, identified by their names."""
 
     def names(self) -> list[str]: ...
     def size_bytes(self, name: str) -> int: ...
@@ -72,10 +72,10 @@ class Disk(Protocol):
 
 @contextmanager
 def _writing(path: Path) -> Iterator[None]:
-    """Names the file and what to do. A full disk is named by the caller, who can wait for room."""
+    """Convert write errors to `DiskFailed`. Errors for a full disk pass through, because the caller can retry."""
     try:
         yield
-    except (FileExistsError, FileNotFoundError):  # a disk that works says so
+    except (FileExistsError, FileNotFoundError):  # these do not indicate a failing disk
         raise
     except OSError as error:
         if is_full(error):
@@ -134,7 +134,7 @@ class DirectoryDisk:
 
 
 class _OpenFile:
-    """Keeps its own end: with `O_APPEND` Linux would send every `pwrite` to the end of the file."""
+    """An open file that tracks its own end, because with `O_APPEND` Linux would make every `pwrite` append."""
 
     def __init__(self, handle: int, path: Path) -> None:
         self._handle, self._path = handle, path

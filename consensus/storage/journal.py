@@ -1,13 +1,16 @@
-"""The Raft log: entries in memory, and on disk before anything that they say leaves the node.
+"""The Raft log: entries in memory, and their append-only copy on disk.
 
-`add` only remembers. `sync` encodes all that was added since the last one, writes it at once, calls fdatasync once, and then writes a seal,
-which proves to the next start that this batch was synced. `write` is `sync` without the fdatasync, for sync mode interval.
-Bytes are never rewritten: a conflict's suffix ends by a *cut* record. A full segment is followed by a new one; before that it is synced,
-so that a batch lies in one segment. Term and vote stand in their slots (`votes.py`), the commit index nowhere: the leader tells it.
+`add` only buffers an entry. `sync` encodes the buffered entries, writes them together and calls `fdatasync` once. It
+then writes a *seal*, which proves to the next start that the batch was flushed. `write` does the same without the flush
+and the seal, for `--sync interval`.
 
-A full disk raises `DiskFull`; the partly written tail is cut and the same bytes are written again by the next call. Any other error is
-final: after a failed fdatasync nobody knows what is on disk (the kernel forgets the pages), so later calls raise it again without
-asking the disk.
+Bytes are never rewritten: a *cut* record truncates conflicting entries. A full segment is flushed before the next one
+starts, so a batch never spans two segments. The term and vote are stored separately (`votes.py`). The commit index is
+not stored, because the leader sends it.
+
+A full disk raises `DiskFull`. The partial write is truncated, and the next call writes the same bytes again. Any other
+error is permanent, because the kernel discards the pages after a failed `fdatasync` and the file's contents are
+unknown. Later calls raise the same error without touching the disk.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from quorate.consensus.storage.reserve import Reserve
 from quorate.consensus.storage.segments import Segment, create_segment, droppable, read_segments
 from quorate.consensus.storage.votes import Vote, VoteSlots
 
-SEGMENT_BYTES_MAX = 64 << 20  # dropped as a whole; one is read in well under a second
+SEGMENT_BYTES_MAX = 64 << 20  # segments are deleted whole; one of this size is read in well under a second
 
 
 class SyncMode(Enum):
@@ -50,12 +53,15 @@ class SyncMode(Enum):
 
 
 class Journal:
-    """Method names in camel case are the library's. One thread uses it. Positions are those of the list in memory."""
+    """The log, for use by one thread. The camel-case methods are pysyncobj's interface.
+
+    Positions refer to the list of entries in memory, not to log indexes.
+    """
 
     def __init__(
         self, disk: Disk, reserve: Reserve, *, cluster: str, node: str, segment_bytes_max: int = SEGMENT_BYTES_MAX
     ) -> None:
-        """Opens what `open_storage` once created. Raises `DataDirectoryError`; `repairs` tells what was put right."""
+        """Open a journal that `open_storage` created, or raise `DataDirectoryError`. `repairs` lists any repairs."""
         self._disk, self._reserve, self._cluster, self._node = disk, reserve, cluster, node
         self._segment_bytes_max = segment_bytes_max
         self._votes = VoteSlots(disk, cluster=cluster, node=node)
@@ -65,25 +71,25 @@ class Journal:
         self._entries: list[LogEntry] = found.entries
         self._seed, self._header_bytes = found.header.seed, found.header.size_bytes
         self._file: DiskFile = disk.open(self._segments[-1].name)
-        self._file.sync()  # a killed process leaves bytes that are written but not synced: from here on they count
+        self._file.sync()  # a killed process may have left unflushed bytes, which count as durable from now on
         self._broken: OSError | None = None
         self._pending: list[tuple[int, int, int, bytes]] = []  # kind, index, term, payload: not yet encoded
         self._pending_bytes = 0
         self._batch = bytearray()  # encoded, not yet synced
-        self._written = 0  # so much of it is written
+        self._written = 0  # the number of bytes of `_batch` that have been written
         self._synced_bytes = found.end_bytes
         self._roll_wanted = False
-        self._born: tuple[Segment, Header, DiskFile] | None = None  # the next one, until the vote slots know it
+        self._born: tuple[Segment, Header, DiskFile] | None = None  # the next segment, until the vote slots record it
         self._closed = False
         self.unsynced = False
         self.synced_index = self._entries[-1][1] if self._entries else 0
-        self._next_index = self._entries[-1][1] + 1 if self._entries else None  # None: any may come
+        self._next_index = self._entries[-1][1] + 1 if self._entries else None  # None allows any index
         if not found.sealed:
             self._seal()
 
     @property
     def is_blank(self) -> bool:
-        """Nothing was ever in it."""
+        """Whether the journal has never contained an entry."""
         return self._segments[0].number == 1 and not any(segment.last_index for segment in self._segments)
 
     # -- the log
@@ -99,7 +105,7 @@ class Journal:
         self._record(KIND_ENTRY, idx, term, data)
 
     def clear(self) -> None:
-        """All is void. What follows begins a new segment, so that the old ones can be dropped."""
+        """Discard all entries. Later entries go into a new segment, so that the old segments can be deleted."""
         self._entries = []
         self._next_index = None
         self.synced_index = 0
@@ -115,7 +121,7 @@ class Journal:
             self._record(KIND_CUT, index, 0, b"")
 
     def deleteEntriesTo(self, entryTo: int) -> None:
-        """Only memory forgets; files go by `drop_segments_below`."""
+        """Drop the oldest entries from memory only. `drop_segments_below` deletes the files."""
         del self._entries[:entryTo]
 
     @overload
@@ -128,10 +134,10 @@ class Journal:
     def __len__(self) -> int:
         return len(self._entries)
 
-    # -- to the disk
+    # -- writing to disk
 
     def sync(self) -> None:
-        """Everything added is on disk. Costs nothing when nothing was added. Raises `DiskFull` (repeat it later) or `OSError`."""
+        """Flush all added entries to disk, if there are any. Raise `DiskFull`, which may be retried, or `OSError`."""
         if not self.unsynced and self._broken is None:
             return
         with self._judging_errors():
@@ -141,13 +147,13 @@ class Journal:
             self._reserve.restore()
 
     def write(self) -> None:
-        """Everything added survives the end of the process, though not yet a power cut. Raises as `sync`."""
+        """Write all added entries, so that they survive a crash but not a power failure. Errors are as for `sync`."""
         with self._judging_errors():
             if self._pending or self._written < len(self._batch):
                 self._write()
 
     def drop_segments_below(self, index: int) -> None:
-        """Removes whole old segments that hold only entries below `index`. Raises as `sync`."""
+        """Delete the oldest segments that contain only entries below `index`. Errors are as for `sync`."""
         dropped = list(droppable(self._segments, index))
         if not dropped:
             return
@@ -159,13 +165,13 @@ class Journal:
         del self._segments[: len(dropped)]
 
     def _destroy(self) -> None:
-        """Orderly stop: synced, and the vote slots say how far, so that a later loss of the end is seen."""
+        """Flush and close. The vote slots record the journal's end, so that a later loss of its tail is detected."""
         if self._closed:
             return
         self._closed = True
         try:
             if self._broken is None:
-                with contextlib.suppress(DiskFull):  # what could not be synced was not acknowledged
+                with contextlib.suppress(DiskFull):  # entries that cannot be flushed were never acknowledged
                     self.sync()
                     with self._judging_errors():
                         self._write_vote(self._vote())
@@ -178,7 +184,7 @@ class Journal:
     # -- term and vote
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
-        """Both slots are synced when this returns. Raises as `sync`; then the old vote is still in force."""
+        """Store the term and vote, and flush both slots. Errors are as for `sync`, and leave the old vote in effect."""
         with self._judging_errors():
             self._write_vote(replace(self._vote(), term=term, voted_for=votedForNodeId))
 
@@ -189,15 +195,15 @@ class Journal:
         return self._votes.vote.voted_for
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Not stored: a stored one could pass the end of the log."""
+        """Do nothing, because a stored commit index could be beyond the end of the log."""
 
     def getRaftCommitIndex(self) -> int:
         return 1
 
     def onOneSecondTimer(self) -> None:
-        """The library's timer for lazy writes; nothing here is lazy."""
+        """Do nothing. pysyncobj calls this for deferred writes, and this journal has none that need it."""
 
-    # -- inside
+    # -- internals
 
     def _record(self, kind: int, index: int, term: int, payload: bytes) -> None:
         self._pending.append((kind, index, term, payload))
@@ -219,7 +225,7 @@ class Journal:
             self._roll()
 
     def _roll(self) -> None:
-        """The vote slots must know the new segment before anything in it counts."""
+        """Start a new segment. The vote slots must record it before any entry is written to it."""
         if self._born is None:
             first = next((index for kind, index, _, _ in self._pending if kind == KIND_ENTRY), 0)
             self._born = create_segment(
@@ -265,7 +271,7 @@ class Journal:
         try:
             self._file.sync()
         except OSError as error:
-            if is_full(error):  # room that was promised and is not there: what was written may be gone
+            if is_full(error):  # the flush ran out of space, so any part of the batch may be lost
                 self._cut_back(0)
             raise
         self._synced_bytes += len(self._batch)
@@ -275,7 +281,7 @@ class Journal:
             self.synced_index = self._entries[-1][1] if self._entries else 0
 
     def _cut_back(self, written: int) -> None:
-        """The file ends after that much of the batch again, so that the next try neither doubles nor skips a byte."""
+        """Truncate the file after `written` bytes of the batch, so that a retry neither repeats nor skips a byte."""
         try:
             self._file.truncate(self._synced_bytes + written)
         except OSError as error:
@@ -284,7 +290,7 @@ class Journal:
         self._written = written
 
     def _seal(self) -> None:
-        """Says that all up to here was synced. Itself unsynced: it goes to disk with the next batch at the latest."""
+        """Record that everything so far was flushed. The seal is itself flushed with the next batch at the latest."""
         here = self._synced_bytes
         self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=here, place=here, seed=self._seed)
         with contextlib.suppress(DiskFull), self._judging_errors():
@@ -292,7 +298,7 @@ class Journal:
             self._write_batch()
 
     def _vote(self) -> Vote:
-        """Term and vote as they stand, and how far the journal goes now."""
+        """Return the current term and vote, together with the journal's current end."""
         return replace(self._votes.vote, last_segment=self._segments[-1].number, synced_bytes=self._synced_bytes)
 
     def _write_vote(self, vote: Vote) -> None:

@@ -1,15 +1,18 @@
-"""The bytes of the files, without any file: headers, small sealed bodies, journal records, and the scan that judges a journal.
+"""The file formats, and the scan that validates a journal segment (pure).
 
-Every file begins with a header: magic, format version, header length, msgpack `[cluster, node, ...]`, zeros up to a multiple of
-8, CRC32C. Every format to come keeps this frame, so that a newer version is named and not taken for damage.
+Every file starts with a header: magic number, format version, header length, msgpack `[cluster, node, ...]`, zero
+padding to a multiple of 8, and CRC32C. Future formats must keep this layout, so that a newer version is reported as
+such and not as corruption.
 
-A journal record is 8-byte aligned: u32 length, u32 CRC32C, u64 index, u64 term, u64 batch, u8 kind, a 3-byte mark, payload.
-*Batch* is the byte at which the record's batch begins: all that stands before it was synced when the batch was begun. So a good
-record proves that everything before its batch had reached the disk, and a *seal*, written right after a sync, proves the batch
-that was just synced. The scan goes on behind bad bytes, finding records by their mark: if nothing there proves that the bad bytes
-were synced, they are a torn tail (pages of one batch land in any order) and nobody was ever told of them; else it is damage.
-The CRC begins with a number made from the file's header and the record's place: a record of another file, another place
-or inside a payload is never taken for one.
+A journal record is 8-byte aligned: u32 length, u32 CRC32C, u64 index, u64 term, u64 batch, u8 kind, a 3-byte marker,
+and the payload. The CRC is seeded from the file's header and the record's offset, so a record from another file, from
+another offset or inside a payload is never accepted.
+
+*Batch* is the offset at which the record's batch starts. Everything before that offset was flushed before the batch
+began, so a valid record proves that those bytes had reached the disk. A *seal*, written directly after a flush, proves
+the same for the batch just flushed. After invalid bytes, the scan searches for the markers of further records. If one
+proves that the invalid bytes were flushed, the file is corrupt. Otherwise they are a torn write that was never
+acknowledged; the pages of one batch can reach the disk in any order.
 """
 
 from __future__ import annotations
@@ -24,11 +27,11 @@ from crc32c import crc32c
 
 from quorate.consensus.errors import DataDirectoryError
 
-FORMAT_VERSION = 2  # 1 was one file `journal` and one file `vote`, without a header
-RECORD_BYTES_MAX = 1 << 24  # an entry stays below 64 KiB; more than this is a length that rotted
+FORMAT_VERSION = 2  # format 1 had the two files `journal` and `vote`, without headers
+RECORD_BYTES_MAX = 1 << 24  # entries are below 64 KiB, so a length above this is corrupt
 REJOIN = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
-LogEntry = tuple[bytes, int, int]  # command, index, term: the library's order
+LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
 
 KIND_ENTRY, KIND_CUT, KIND_SEAL = 0, 1, 2
 _MARK = b"QJR"
@@ -51,7 +54,7 @@ class FileKind(Enum):
 
 
 class Damaged(ValueError):
-    """These bytes are not what was written. `place` is the byte where that shows."""
+    """The data is corrupt. `place` is the byte offset at which that was detected."""
 
     def __init__(self, place: int, why: str) -> None:
         super().__init__(why)
@@ -64,7 +67,7 @@ class Header:
     cluster: str
     node: str
     extra: tuple[Any, ...]
-    seed: int  # begins the CRC of all that follows in this file
+    seed: int  # the CRC seed for the journal records in this file
 
 
 def encode_header(kind: FileKind, *, cluster: str, node: str, extra: tuple[Any, ...] = ()) -> bytes:
@@ -75,7 +78,10 @@ def encode_header(kind: FileKind, *, cluster: str, node: str, extra: tuple[Any, 
 
 
 def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, node: str | None) -> Header:
-    """`cluster`, `node` None: of any. Raises `Damaged`, or `DataDirectoryError` for another version, cluster or node."""
+    """Decode and validate a file header. If `cluster` or `node` is `None`, any value is accepted.
+
+    Raise `Damaged` if it is corrupt, or `DataDirectoryError` for a newer format, another cluster or another node.
+    """
     if len(data) < _HEADER.size:
         raise Damaged(0, "the header is truncated")
     magic, version, size = _HEADER.unpack_from(data)
@@ -101,13 +107,13 @@ def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, 
 
 
 def seal_body(value: object) -> bytes:
-    """A small value with its length and checksum; the seed of the file's header is not needed for what is never moved."""
+    """Encode a small value with its length and checksum. It never moves, so the checksum needs no seed."""
     body = msgpack.packb(value)
     return _LENGTHS.pack(len(body), crc32c(body)) + bytes(body)
 
 
 def open_body(data: bytes, place: int) -> Any:
-    """Raises `Damaged`."""
+    """Decode the value that `seal_body` encoded at offset `place`, or raise `Damaged`."""
     start = place + _LENGTHS.size
     if start > len(data):
         raise Damaged(place, "the record is truncated")
@@ -130,18 +136,19 @@ def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: in
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scan:
-    """What stands in one segment. Bytes from `good_bytes` on are bad (or there are none)."""
+    """The result of scanning one segment. Any bytes from `good_bytes` on are invalid."""
 
     good_bytes: int
-    last_index: int  # highest index of any entry in it, also of entries cut later; 0 if none
-    sealed: bool  # the last good record is a seal
-    proof: int | None  # a good record behind the bad bytes that proves them synced: this is damage, not a torn tail
+    last_index: int  # the highest index of any entry, including truncated ones, or 0 if there is none
+    sealed: bool  # whether the last valid record is a seal
+    proof: int | None  # offset of a later record that proves the invalid bytes were flushed and so are corrupt
 
 
 def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
-    """Replays the records of one segment upon `entries`. Raises `Damaged` for good records that contradict each other.
+    """Replay a segment's records onto `entries`. Raise `Damaged` if valid records contradict each other.
 
-    About a microsecond a record, so it avoids calls: 64 MiB of small entries are read in well under a second.
+    The loop avoids function calls and takes about a microsecond per record, so that 64 MiB of small entries are read in
+    well under a second.
     """
     place, size, seed = header.size_bytes, len(data), header.seed
     last_index, kind = 0, KIND_ENTRY
@@ -176,7 +183,7 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
 
 
 def _find_proof(data: bytes, bad: int, seed: int) -> int | None:
-    """The place of a good record behind `bad` whose batch began behind `bad`."""
+    """Return the offset of a valid record whose batch started after offset `bad`, if there is one."""
     view = memoryview(data)
     found = data.find(_MARK, bad)
     while found >= 0:

@@ -1,12 +1,12 @@
-"""A file that is only there to be given up: on a full disk its removal makes the room that a start or a vote needs."""
+"""A placeholder file that is deleted on a full disk, to free the space that a start or a vote needs."""
 
 from __future__ import annotations
 
 from quorate.consensus.storage.disk import Disk, is_full
 
 RESERVE_NAME = "reserve"
-RESERVE_BYTES = 1 << 20  # an identity, two vote slots and a segment header fit many times, on any block size
-_CALLS_BETWEEN_TRIES = 256  # a disk that stays nearly full is not asked for a whole MiB at every sync
+RESERVE_BYTES = 1 << 20  # ample for an identity, two vote slots and a segment header, at any block size
+_CALLS_BETWEEN_TRIES = 256  # avoids writing a whole MiB on every sync while the disk stays nearly full
 
 
 class Reserve:
@@ -16,7 +16,7 @@ class Reserve:
         self._tries_later = 0
 
     def release(self) -> bool:
-        """Makes room. False if it was given up before."""
+        """Delete the file to free its space. Return false if it was already gone."""
         if not self._present:
             return False
         self._present = False
@@ -25,7 +25,7 @@ class Reserve:
         return True
 
     def restore(self) -> None:
-        """Silently, as soon as there is room for it. Raises `OSError` for anything but a full disk."""
+        """Recreate the file if it is missing and there is space. Errors other than a full disk raise `OSError`."""
         if self._present:
             return
         if self._tries_later > 0:

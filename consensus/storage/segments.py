@@ -1,9 +1,11 @@
-"""The files of the journal: their names, their order, and what a start makes of them.
+"""Creates the journal's segment files, and reads and repairs them at startup.
 
-Segments are numbered one by one; the name carries the number and the first index: `journal-<number>-<first index>.seg`. (The
-index alone would not do: after a conflict was cut a second segment may begin at the same index.) The vote slots say which numbers must be
-there, so a missing file is seen wherever it is missing. A segment with the number after the last that the slots know was being
-created when the process ended; nothing in it was ever acknowledged, and its predecessor is whole: it is removed.
+Segments are numbered consecutively and named `journal-<number>-<first index>.seg`. The index alone would be ambiguous,
+because after a truncation two segments can start at the same index. The vote slots record which numbers must exist, so
+any missing segment is detected.
+
+An empty segment after the last recorded one was being created when the process ended. Nothing in it was acknowledged
+and its predecessor is complete, so it is removed.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ _NAME = re.compile(r"journal-(\d{10})-(\d{20})\.seg")
 class Segment:
     number: int
     name: str
-    last_index: int = 0  # highest index of any entry in it, also of entries that were cut later
+    last_index: int = 0  # the highest index of any entry, including truncated ones
 
 
 def is_segment(name: str) -> bool:
@@ -44,7 +46,7 @@ def is_segment(name: str) -> bool:
 def create_segment(
     disk: Disk, *, number: int, first_index: int, cluster: str, node: str
 ) -> tuple[Segment, Header, DiskFile]:
-    """A new file with its header, synced, and its directory too. When it raises, nothing of it is left."""
+    """Create a segment with its header, and flush the file and the directory. On an error, no file is left."""
     name = f"journal-{number:010d}-{first_index:020d}.seg"
     data = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(number, first_index))
     file = disk.create(name)
@@ -73,12 +75,12 @@ class Found:
 
 
 def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Found:
-    """Reads, judges and repairs. Raises `DataDirectoryError` for damage. What it returns is not yet synced."""
+    """Read, validate and repair the segments, without flushing them. Raise `DataDirectoryError` on corruption."""
     repairs: list[str] = []
     names = _names(disk)
     for number in sorted(names):
         if number < expected.first_segment:
-            disk.remove(names.pop(number))  # dropped on purpose, the removal itself was lost
+            disk.remove(names.pop(number))  # compaction had dropped it, but the deletion did not reach the disk
     _remove_unborn(disk, names, expected, cluster, node, repairs)
     for number in range(expected.first_segment, expected.last_segment + 1):
         if number not in names:
@@ -129,7 +131,7 @@ def _remove_unborn(
         return
     header = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(number, int(name[19:39])))
     if disk.size_bytes(name) > len(header):
-        return  # it holds more than a header: not being born; the caller refuses it
+        return  # it has records, so its creation was not interrupted; the caller refuses it
     disk.remove(name)
     disk.sync_directory()
     del names[number]
@@ -167,7 +169,7 @@ def _damage(name: str, place: int, why: str) -> DataDirectoryError:
 
 
 def droppable(segments: list[Segment], index: int) -> Iterator[Segment]:
-    """The oldest ones that hold only entries below `index`; never the newest."""
+    """Yield the oldest segments that contain only entries below `index`, but never the newest segment."""
     for segment in segments[:-1]:
         if segment.last_index >= index:
             return

@@ -1,10 +1,13 @@
-"""Snapshots: the ledger's tables with the last two log entries, checksummed section by section and as a whole; two are kept.
+"""Writes, reads and receives snapshot files, and keeps the newest two.
 
-File `snapshot-<index>-<term>`: header, then sections (u64 length, u32 CRC32C, u16 length of the name, u16 version, name, data), the first
-of them `head` (last entry, the one before, members), at the end the SHA-256 of all before it. It is written under a temporary name, synced,
-renamed, and the directory synced. Its header names the node that wrote it: another node of the cluster, if it was received.
-A newest one that is damaged gives way to the older, to which the journal reaches back; with none left the node is refused a start.
-Readers pin a file, so that it can be sent to the end though newer ones come. Any thread may call the store.
+A file `snapshot-<index>-<term>` has a header, sections, and finally the SHA-256 of all preceding bytes. A section is a
+u64 length, u32 CRC32C, u16 name length, u16 version, the name and the data. The first section, `head`, has the last two
+log entries and the members, and the others have the ledger's tables. The header names the node that wrote the file,
+which is another node if the snapshot was received.
+
+A snapshot is written under a temporary name, flushed and renamed, and then the directory is flushed. If the newest one
+is corrupt, the node uses the older one, to which the journal reaches back. If both are corrupt, it refuses to start.
+Readers pin a file, so that a transfer can finish while newer snapshots are taken. Any thread may call the store.
 """
 
 from __future__ import annotations
@@ -26,8 +29,8 @@ from quorate.consensus.storage.disk import Disk, is_full
 from quorate.consensus.storage.records import REJOIN, Damaged, FileKind, LogEntry, encode_header, read_header
 from quorate.consensus.storage.temporary_file import TemporaryFile
 
-KEPT = 2  # the older one serves when the newest rots
-WRITE_BYTES = 1 << 20  # at once; the file syncs itself on the way
+KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
+WRITE_BYTES = 1 << 20  # per write; `TemporaryFile` flushes between writes
 SECTION_VERSION = 1
 _SECTION = struct.Struct("<QIHH")
 _CHECKED = struct.Struct("<QHH")
@@ -70,7 +73,10 @@ class SnapshotStore:
             self._prune()
 
     def newest(self) -> Snapshot | None:
-        """The newest whole one; damaged ones are told in `damaged`. Raises `DataDirectoryError` if there are files and none is whole."""
+        """Return the newest intact snapshot, or `None` if there are no snapshots.
+
+        Corrupt files are reported in `damaged`. If all are corrupt, raise `DataDirectoryError`.
+        """
         with self._lock:
             names = self._names()
             for name in reversed(names):
@@ -84,7 +90,7 @@ class SnapshotStore:
             return None
 
     def older_index(self) -> int | None:
-        """The index of the older of the two that are kept: the journal must reach back to it. None: there is only one, or none."""
+        """Return the older snapshot's index, to which the journal must reach back, or `None` with fewer than two."""
         with self._lock:
             names = self._names()
             return _index_and_term(names[-KEPT])[0] if len(names) >= KEPT else None
@@ -94,7 +100,10 @@ class SnapshotStore:
         return SnapshotWriter(self._disk, self._next_temporary("writing"), header, head, self._install)
 
     def newest_file(self) -> SnapshotFile | None:
-        """For sending. Close it: until then it is not removed. None: there is none, or this process can open no file now."""
+        """Return the newest snapshot for sending. It is not deleted until the caller closes it.
+
+        Return `None` if there is no snapshot, or if the process is out of file descriptors.
+        """
         with self._lock:
             try:
                 names = self._names()
@@ -112,7 +121,7 @@ class SnapshotStore:
         return SnapshotFile(self._disk, name, index, term, size, digest, self._unpin)
 
     def receiver(self, index: int, term: int, size_bytes: int, sha256: bytes) -> SnapshotReceiver:
-        """The one that was begun for the same file, with its offset, or a new one. There is never more than one."""
+        """Return the receiver in progress for this snapshot, or start a new one and abort any other."""
         wanted = (index, term, size_bytes, sha256)
         if self._receiver is None or self._receiver.wanted != wanted or self._receiver.ended:
             if self._receiver is not None:
@@ -122,7 +131,7 @@ class SnapshotStore:
             )
         return self._receiver
 
-    # -- inside
+    # -- internals
 
     def _names(self) -> list[str]:
         return sorted(name for name in self._disk.names() if is_snapshot(name) and name not in self._bad)
@@ -156,7 +165,7 @@ class SnapshotStore:
 
 
 class SnapshotWriter:
-    """One thread at a time. Any `OSError` (`DiskFull` too) removes the file; sections after that are ignored."""
+    """Writes a snapshot from one thread at a time. Any `OSError` removes the file, and later sections are ignored."""
 
     def __init__(
         self, disk: Disk, name: str, header: bytes, head: SnapshotHead, install: Callable[[str, LogEntry], None]
@@ -177,7 +186,7 @@ class SnapshotWriter:
             self._append(data[start : start + WRITE_BYTES])
 
     def finish(self) -> None:
-        """Raises `DiskFull` or `OSError`; then there is no snapshot."""
+        """Complete and install the snapshot. If this raises `DiskFull` or another `OSError`, there is no snapshot."""
         if self._file.ended:
             raise ValueError("this snapshot was aborted")
         self._append(self._hash.digest())
@@ -197,7 +206,10 @@ class SnapshotWriter:
 
 
 class SnapshotFile:
-    """A whole snapshot to be read in parts, kept until `close`. `sha256` is that of all but its last 32 bytes, which hold it."""
+    """A complete snapshot that is read in parts and kept until `close`.
+
+    `sha256` is the digest in the file's last 32 bytes, which covers all bytes before them.
+    """
 
     def __init__(
         self, disk: Disk, name: str, index: int, term: int, size_bytes: int, sha256: bytes, unpin: Callable[[str], None]
@@ -208,7 +220,7 @@ class SnapshotFile:
         self._closed = False
 
     def read(self, offset: int, size_bytes: int) -> bytes:
-        """Empty: this process can open no file now."""
+        """Return a part of the file, or empty bytes if the process is out of file descriptors."""
         try:
             return self._disk.read(self.name, offset, size_bytes)
         except OSError as error:
@@ -223,7 +235,7 @@ class SnapshotFile:
 
 
 class SnapshotReceiver:
-    """`offset`: so many bytes are here; it survives a reconnect, not the process."""
+    """Receives a snapshot in chunks. `offset` counts the bytes received, and survives a reconnect but not a restart."""
 
     def __init__(
         self,
@@ -246,7 +258,7 @@ class SnapshotReceiver:
         return self._file.ended
 
     def write(self, offset: int, chunk: bytes) -> None:
-        """A chunk that does not begin at `offset` is ignored: it came twice, or one before it was lost."""
+        """Append a chunk. Ignore it unless it starts at `self.offset`, because it is a duplicate or follows a gap."""
         if offset != self.offset or self.ended:
             return
         if offset + len(chunk) > self.wanted[2]:
@@ -254,7 +266,7 @@ class SnapshotReceiver:
         self._file.append(chunk)
 
     def finish(self) -> Snapshot:
-        """Verified, synced, renamed. Raises `ValueError` if it is not what was announced; it is thrown away then."""
+        """Verify, flush and rename the snapshot. If it is not the announced one, delete it and raise `ValueError`."""
         index, term, size_bytes, sha256 = self.wanted
         try:
             data = b"" if self.ended else self._disk.read(self._file.name)
@@ -274,7 +286,10 @@ class SnapshotReceiver:
 
 
 def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
-    """`cluster` None: of any. Raises `Damaged`, or `DataDirectoryError` for another cluster or a newer format."""
+    """Decode and verify a snapshot. If `cluster` is `None`, any cluster is accepted.
+
+    Raise `Damaged` if it is corrupt, or `DataDirectoryError` for another cluster or a newer format.
+    """
     header = read_header(data, FileKind.SNAPSHOT, name=name, cluster=cluster, node=None)
     end = len(data) - _DIGEST_BYTES
     if end < header.size_bytes:

@@ -1,4 +1,4 @@
-"""A file that grows under a temporary name until it is whole, and is then installed under its own, or removed."""
+"""A file that is written under a temporary name, and then either renamed or removed."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from quorate.consensus.storage.disk import Disk, DiskFull, is_full
 
-SYNC_EVERY_BYTES = 1 << 20  # small syncs on the way: one big one at the end would hold up those of the journal
+SYNC_EVERY_BYTES = 1 << 20  # one large flush at the end would delay the journal's flushes
 
 
 class TemporaryFile:
-    """A full disk leaves it as it was before the call."""
+    """A file being written. If the disk is full, `append` leaves the file as it was before the call."""
 
     def __init__(self, disk: Disk, name: str) -> None:
         self.name = name
@@ -39,7 +39,7 @@ class TemporaryFile:
         self.size_bytes += len(data)
 
     def install(self, rename: Callable[[str], None]) -> None:
-        """Synced first. When it raises, the file is gone."""
+        """Flush the file and pass its name to `rename`. On an error, the file is removed."""
         try:
             self._file.sync()
             self._file.close()

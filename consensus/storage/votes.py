@@ -1,13 +1,16 @@
-"""Term and vote in two slots, and beside them which part of the journal must be there.
+"""Stores the term, the vote and the extent of the journal in two redundant slots.
 
-Files `vote.0` and `vote.1`: header, then one sealed body `[counter, term, vote, first segment, last segment, synced bytes]`. Each
-is rewritten in place and synced, one after the other, so that one of them is whole at every moment. One bad slot is
-harmless: what it said more than the other had not left the node. Two bad slots stop the node.
+The files `vote.0` and `vote.1` each have a header and the checksummed body `[counter, term, vote, first segment, last
+segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact. Losing one slot
+is harmless, because nothing is sent until both are written. If both are corrupt, the node refuses to start.
 
-A log cannot show by itself that its end is missing. So the slots also name the oldest and newest segment and how far the newest
-was synced; they are written when a segment begins, when old ones are dropped, with each vote, and at an orderly stop. In between,
-behind the first slot, stands the *end mark* `[segment, synced bytes]`: rewritten after each sync and not synced itself, so it costs
-one `pwrite`. It outlives a killed process; what a power cut leaves of it is true or unreadable, and then it is not asked.
+A log cannot reveal by itself that its end is missing. The slots therefore also record the oldest and newest segment,
+and how far the newest was flushed. They are written when a segment starts, when old segments are deleted, with each
+vote, and at a graceful shutdown.
+
+Between those writes, the *end mark* `[segment, synced bytes]` after the first slot is updated after every flush of the
+journal. It is not flushed itself, so it costs one `pwrite`. It survives a killed process. After a power failure it is
+either still true or unreadable, and an unreadable mark is ignored.
 """
 
 from __future__ import annotations
@@ -27,21 +30,21 @@ from quorate.consensus.storage.records import (
 )
 
 SLOT_NAMES = ("vote.0", "vote.1")
-SLOT_BYTES = 512  # one sector: a node id is far shorter
-_MARK_PLACE = 2 * SLOT_BYTES  # header and slot end before it; a sector of its own, so that a torn mark tears no vote
+SLOT_BYTES = 512  # one sector; a node ID is far shorter
+_MARK_PLACE = 2 * SLOT_BYTES  # in its own sector after the header and slot, so a torn mark cannot damage a vote
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
     term: int
     voted_for: str | None
-    first_segment: int  # older ones were dropped on purpose
+    first_segment: int  # older segments were deleted by compaction
     last_segment: int
-    synced_bytes: int  # the last segment is at least that long
+    synced_bytes: int  # the minimum length of the last segment
 
 
 def create_slots(disk: Disk, vote: Vote, *, cluster: str, node: str) -> None:
-    """New files, synced; the directory is synced by the caller."""
+    """Create and flush both slots. The caller must flush the directory."""
     header = _header(cluster, node)
     for name in SLOT_NAMES:
         file = disk.create(name)
@@ -53,7 +56,7 @@ def create_slots(disk: Disk, vote: Vote, *, cluster: str, node: str) -> None:
 
 
 class VoteSlots:
-    """Opens both slots; `vote` is what the newer good one says. `repairs` tells what was put right."""
+    """Both slots, opened. `vote` comes from the newest intact slot, and `repairs` lists any repairs."""
 
     def __init__(self, disk: Disk, *, cluster: str, node: str) -> None:
         self.repairs: list[str] = []
@@ -73,7 +76,7 @@ class VoteSlots:
             self._rewrite(order=(1 - newest, newest))
 
     def write(self, vote: Vote) -> None:
-        """Both slots hold `vote` on disk when this returns. When it raises, `vote` is still the old one."""
+        """Write and flush `vote` to both slots. If this raises, `self.vote` keeps its old value."""
         data = _encode(self._counter + 1, vote)
         for file in self._files:
             file.write_at(len(self._header), data)
@@ -82,7 +85,7 @@ class VoteSlots:
         self.vote = vote
 
     def mark_end(self, segment: int, synced_bytes: int) -> None:
-        """So far the journal was synced. Not synced itself."""
+        """Record how far the journal has been flushed, without flushing this record."""
         self._files[0].write_at(_MARK_PLACE, seal_body([segment, synced_bytes]))
 
     def close(self) -> None:
@@ -90,7 +93,7 @@ class VoteSlots:
             file.close()
 
     def _rewrite(self, *, order: tuple[int, int]) -> None:
-        """The worse slot first: until it is synced, the better one stays as it is."""
+        """Rewrite the stale or corrupt slot first, so that the good one stays intact until the other is flushed."""
         for place in order:
             self._files[place].write_at(0, self._header + _encode(self._counter, self.vote))
             self._files[place].sync()
@@ -104,7 +107,7 @@ def _header(cluster: str, node: str) -> bytes:
 
 
 def _advanced(vote: Vote, mark: bytes) -> Vote:
-    """With the end of the journal from the mark, if that is readable and further."""
+    """Return `vote` with the journal's end taken from the end mark, if the mark is readable and further ahead."""
     try:
         segment, synced_bytes = open_body(mark, 0)
     except Damaged:
