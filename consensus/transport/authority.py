@@ -1,6 +1,7 @@
-"""The cluster's own certificate authority: makes what mutual TLS needs, in one directory (shell).
+"""Creates the cluster's certificate authority and the certificates for mutual TLS, in one directory (shell).
 
-Only `ca.key` can make members: it belongs on no node. ECDSA on P-256, because its handshakes are ten times cheaper than RSA's.
+`ca.key` can create members, so it must not be copied to the nodes. The keys use ECDSA on P-256, whose handshakes are
+ten times cheaper than RSA's.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from quorate.consensus.transport.handshake import URI_PREFIX
 from quorate.consensus.transport.resolver import split_address
 
 CA_DAYS = 3650
-NODE_DAYS = 825  # as long as a browser would believe one; a restart a year is no burden
-BACKDATED = timedelta(hours=1)  # clocks of a cluster differ
-WORKER_URI_PREFIX = "quorate-worker:"  # unlike a node's, so that no worker can pass for one
-COMMON_NAME_LETTERS_MAX = 64  # by X.509
+NODE_DAYS = 825  # a common upper limit for TLS certificates, and long enough that renewals are rare
+BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
+WORKER_URI_PREFIX = "quorate-worker:"  # differs from the nodes' prefix, so that a worker cannot pose as a node
+COMMON_NAME_LETTERS_MAX = 64  # the limit in X.509
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,7 +227,7 @@ def _load_key(path: Path, authority: x509.Certificate) -> ec.EllipticCurvePrivat
 
 
 def _check_absent(paths: tuple[Path, ...], overwrite: bool, warning: str) -> bool:
-    """Whether something is replaced. Raises `CertificateError` unless `overwrite` is set."""
+    """Return whether any of the files exists. If so, raise `CertificateError` unless `overwrite` is set."""
     existing = [path for path in paths if path.exists()]
     if existing and not overwrite:
         raise CertificateError(f"{existing[0]} exists and {warning}: pass --overwrite to replace it anyway")
@@ -246,7 +247,7 @@ def _write_pair(
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:
-    """Whole or not at all, and never readable by others for a moment."""
+    """Write a file atomically, with the given permissions from the moment it is created."""
     fresh = path.with_name(path.name + ".new")
     fresh.unlink(missing_ok=True)
     descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)

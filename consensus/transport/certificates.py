@@ -1,8 +1,9 @@
-"""Mutual TLS between nodes: which files a node needs, and what is wrong with them, said before anything is started (shell).
+"""Loads and validates a node's files for mutual TLS, so that problems are reported before it starts (shell).
 
-A node's certificate names its id as URI `quorate:<host:port>` and is signed by the cluster's own authority; `handshake.py` compares it
-with the id that the peer claims, so a stolen certificate of one node does not make another. Host names are not compared: the id is
-stronger, for it holds the port as well. TLS 1.3 only: both ends are ours.
+A node's certificate is signed by the cluster's own authority and names the node's ID as the URI `quorate:<host:port>`.
+`handshake.py` compares that with the ID that the peer claims, so one node's certificate cannot be used to pose as
+another. Host names are not checked, because the ID includes the port and is therefore stricter. Only TLS 1.3 is
+allowed, since both ends are Quorate nodes.
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ class TlsContexts:
 
 
 def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
-    """Reads and tries the files of `node`. Raises `CertificateError` with what is wrong and in which file."""
+    """Load and test the TLS files of `node`. Raise `CertificateError` with the problem and the affected file."""
     load_certificate(files.ca, "the CA certificate")
     certificate = load_certificate(files.certificate, f"the certificate of node {node}")
     _check_dates(files.certificate, certificate, datetime.now(UTC))
@@ -86,7 +87,7 @@ def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
     contexts = TlsContexts(
         server=_context(files, ssl.PROTOCOL_TLS_SERVER), client=_context(files, ssl.PROTOCOL_TLS_CLIENT)
     )
-    contexts.server.num_tickets = 0  # sessions are not resumed: links live for days
+    contexts.server.num_tickets = 0  # connections last for days, so TLS session resumption is not needed
     _try(contexts, files)
     return contexts
 
@@ -106,7 +107,7 @@ def certificate_end(files: TlsFiles, node: str) -> datetime:
 
 
 def tls_trouble(error: ssl.SSLError, who: str) -> str:
-    """One sentence of what OpenSSL says."""
+    """Describe an OpenSSL error in one sentence."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate of {who} is not accepted: {error.verify_message}"
     reason = (error.reason or str(error)).replace("_", " ").lower()
@@ -118,7 +119,7 @@ def tls_trouble(error: ssl.SSLError, who: str) -> str:
 
 
 def load_certificate(path: Path, what: str) -> x509.Certificate:
-    """Raises `CertificateError`."""
+    """Load a PEM certificate, or raise `CertificateError`. `what` describes the file in the message."""
     try:
         return x509.load_pem_x509_certificate(read(path, what))
     except ValueError as error:
@@ -134,7 +135,7 @@ def certified_uris(certificate: x509.Certificate) -> list[str]:
 
 
 def read(path: Path, what: str) -> bytes:
-    """Raises `CertificateError`."""
+    """Read a file, or raise `CertificateError`. `what` describes the file in the message."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -164,7 +165,7 @@ def _check_key(path: Path) -> None:
 
 def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
-    context.check_hostname = False  # see above
+    context.check_hostname = False  # the handshake checks the node ID instead
     context.verify_mode = ssl.CERT_REQUIRED
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
@@ -178,7 +179,7 @@ def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:
 
 
 def _try(contexts: TlsContexts, files: TlsFiles) -> None:
-    """A handshake with ourselves finds what peers would object to: another authority, wrong purposes."""
+    """Run a handshake in memory to find problems that peers would reject, such as a wrong authority or key usage."""
     client, server = Cipher(contexts.client, is_server=False), Cipher(contexts.server, is_server=True)
     try:
         client.shake_hands()

@@ -1,4 +1,4 @@
-"""One connection and its state: how far the handshake is, which peer it is, until when it may take."""
+"""One peer connection, with its handshake state, peer and deadline."""
 
 from __future__ import annotations
 
@@ -10,15 +10,19 @@ from quorate.consensus.transport.stream import Stream
 
 
 class ConnectionState(enum.Enum):
-    """Called: CONNECTING, SECURING (TLS only), GREETING, LINKED. Accepted: SECURING, GREETING, WELCOMED, LINKED.
-    From each but LINKED to LEAVING, from all to CLOSED."""
+    """The states of a connection.
+
+    An outgoing connection goes through CONNECTING, SECURING (TLS only), GREETING and LINKED. An incoming one goes
+    through SECURING (TLS only), GREETING, WELCOMED and LINKED. Any state but LINKED can lead to LEAVING, and any state
+    to CLOSED.
+    """
 
     CONNECTING = "connecting"
     SECURING = "securing"
     GREETING = "greeting"
-    WELCOMED = "welcomed"  # welcome was sent, the confirmation has not come
+    WELCOMED = "welcomed"  # the welcome was sent, and the confirmation has not arrived
     LINKED = "linked"
-    LEAVING = "leaving"  # refused; closed a little later, for closing at once could discard the reason unread
+    LEAVING = "leaving"  # refused; closing is delayed so that the peer can still read the reason
     CLOSED = "closed"
 
 
@@ -31,9 +35,9 @@ class Connection:
         self.stream = stream
         self.state = state
         self.host = host
-        self.peer = peer  # "" until an accepted connection has said which node it is
-        self.is_call = is_call  # dialled by this node; else accepted
-        self.deadline = deadline  # of everything before LINKED
+        self.peer = peer  # empty until an incoming connection has identified itself
+        self.is_call = is_call  # true if outgoing, false if incoming
+        self.deadline = deadline  # for completing the handshake, or for closing a refused connection
         self.heard_at: float | None = None
         self.protocol = 0  # agreed in the handshake
         self.reader = FrameReader()
@@ -44,7 +48,7 @@ class Connection:
         return self.peer or self.host
 
     def watch(self, selector: selectors.BaseSelector) -> None:
-        """Tells the selector what this connection waits for now."""
+        """Register the events that this connection now waits for with the selector."""
         wanted = self._wanted()
         if wanted == self.watched:
             return

@@ -1,7 +1,7 @@
-"""Outgoing connections (shell): which peer is dialled when and on which address, until the connection stands or has failed.
+"""Opens outgoing connections: decides when to dial each peer, and tries its addresses in turn (shell).
 
-Of two nodes the one with the greater id dials at once. The other dials only after a while without a link, for the greater one may not know
-it yet (a new node whose peers have not learnt of it). So two nodes rarely dial each other at the same time.
+Of two nodes, the one with the greater ID dials immediately. The other dials only after some time without a link, in
+case the first does not know it yet, as with a new node. Two nodes therefore rarely dial each other simultaneously.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from quorate.consensus.transport.resolver import Resolver, SocketAddress
 from quorate.consensus.transport.stream import Cipher, Stream
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
-CALL_S = 2.0  # to connect, and again for the handshake
-REDIAL_S = 0.5  # between the starts of two calls: a peer that comes back is found before an election ends
-PATIENCE_S = 2.0  # without a link, before the lesser id dials: four attempts of the greater one
+CALL_S = 2.0  # to connect and complete the handshake
+REDIAL_S = 0.5  # between attempts; short enough to find a returning peer before an election ends
+PATIENCE_S = 2.0  # how long the node with the lesser ID waits before it dials: four attempts by the other node
 
 
 @dataclass(slots=True)
 class RedialTimer:
-    """When one peer is dialled next. Times are the owner's monotonic seconds."""
+    """The time of the next attempt to dial one peer, in monotonic seconds."""
 
     eager: bool
     next_at: float
@@ -43,12 +43,12 @@ class RedialTimer:
         self.next_at = now + REDIAL_S
 
     def lost(self, now: float) -> None:
-        """The link ended. The pace is kept, else a peer that hangs up at once would be dialled in a tight loop."""
+        """Schedule a redial after the link ended, keeping the interval so that a failing peer causes no busy loop."""
         self.next_at = max(self.next_at, now if self.eager else now + PATIENCE_S)
 
 
 class Dialer:
-    """At most one attempt for each peer at a time. `failed(peer, sentence)` is called with the reason when one fails."""
+    """Dials peers, with at most one attempt per peer at a time. A failed attempt calls `failed(peer, reason)`."""
 
     def __init__(
         self,
@@ -77,35 +77,38 @@ class Dialer:
         self.end(peer)
 
     def lost(self, peer: str, now: float) -> None:
-        """The link to `peer` has ended, or the attempt was given up in favour of the peer's own."""
+        """Schedule a redial after the link to `peer` ended, or after this node yielded to the peer's own attempt."""
         if peer in self._timers:
             self._timers[peer].lost(now)
 
     def end(self, peer: str) -> None:
-        """Gives the attempt up, if there is one."""
+        """Abort the attempt to dial `peer`, if there is one."""
         call = self.open.pop(peer, None)
         if call is not None:
             call.close(self._selector)
 
     def release(self, call: Connection) -> None:
-        """`call` has become a link, or has ended."""
+        """Stop tracking an attempt that has become a link or has ended."""
         if self.open.get(call.peer) is call:
             del self.open[call.peer]
 
     def begin_due(self, busy: Container[str], now: float) -> None:
-        """Dials the peers that are due, except those in `busy` and those that are being dialled."""
+        """Dial the peers that are due, except those in `busy` and those with an attempt in progress."""
         for peer, timer in self._timers.items():
             if peer in self.open or peer in busy or not timer.is_due(now):
                 continue
             found = self._resolver.look_up(peer)
             if found is None:
-                continue  # the resolver wakes the loop when it knows
+                continue  # the resolver wakes the loop when it has the answer
             timer.started(now)
             self._untried[peer] = list(found.addresses)
             self._call_next(peer, found.trouble, now)
 
     def connected(self, call: Connection) -> bool:
-        """The socket can be written: the connection stands. True: the handshake can begin; False: TLS comes first. Raises OSError."""
+        """Complete a connect once the socket is writable, or raise `OSError`.
+
+        Return true if the peer handshake can start, and false if the TLS handshake comes first.
+        """
         sock = call.stream.sock
         code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
@@ -120,7 +123,7 @@ class Dialer:
         return cipher is None
 
     def failed(self, call: Connection, sentence: str, now: float) -> None:
-        """Tries the peer's next address, or waits until the peer is due again."""
+        """Close a failed attempt and try the peer's next address, or wait until the peer is due again."""
         was_connecting = call.state is ConnectionState.CONNECTING
         call.close(self._selector)
         if self.open.get(call.peer) is not call:
@@ -144,7 +147,7 @@ class Dialer:
                 trouble = f"{error.strerror or error}"
         self._untried.pop(peer, None)
         if peer in self._timers:
-            self._timers[peer].started(now)  # counted from the failure: a gap in which the peer can call
+            self._timers[peer].started(now)  # counted from the failure, which leaves the peer time to dial
         self._say_failed(peer, trouble)
 
     def _call(self, peer: str, family: int, address: tuple[str | int, ...], now: float) -> None:

@@ -1,8 +1,10 @@
-"""Frames between nodes: u32 length, u32 CRC32C of the body (both big endian), then the body: one msgpack map with a "type".
+"""Encodes and decodes the frames that nodes exchange.
 
-Bytes that are no frame raise a `FrameError` with a sentence, and cost no more memory than one frame. Plain data only:
-no pickles, no extension types (a foreign class can then never be asked for), no keys but texts and bytes. TCP's own checksum is 16 bits
-and the memory of a bad machine has none, so each frame carries a better one.
+A frame is a big-endian u32 length, the big-endian u32 CRC32C of the body, and the body: a msgpack map with a "type".
+The CRC is needed because TCP's checksum has only 16 bits and does not cover faulty memory.
+
+Invalid bytes raise `FrameError` and use no more memory than one frame. A body contains only plain data, with strings or
+bytes as map keys. Pickles and extension types are not allowed, so a peer can never have a class instantiated.
 """
 
 from __future__ import annotations
@@ -13,32 +15,32 @@ from typing import Any, NoReturn
 import msgpack
 from crc32c import crc32c
 
-FRAME_BYTES_MAX = 1 << 20  # an entry is below 64 KiB, a chunk of a snapshot below that; the rest is room to grow
-HANDSHAKE_BYTES_MAX = 4096  # of one frame, until the handshake has told which node sends
-ITEMS_MAX = 65_536  # of one list or map: a length is believed, and memory taken for it, before the items are there
+FRAME_BYTES_MAX = 1 << 20  # well above an entry (under 64 KiB) and a snapshot chunk (128 KiB by default)
+HANDSHAKE_BYTES_MAX = 4096  # the frame limit until the handshake has identified the peer
+ITEMS_MAX = 65_536  # per list, because msgpack allocates memory for the declared length before it reads the items
 _HEAD = struct.Struct(">II")
 
 
 class FrameError(ValueError):
-    """These bytes are no frame of ours; the text says in what way."""
+    """The bytes are not a valid frame. The message gives the reason."""
 
 
 class FrameTooLong(FrameError):
-    """The length that it announces is above the limit."""
+    """The frame's declared length exceeds the limit."""
 
 
 class FrameWriter:
-    """Keeps its packer, for packing into a warm buffer is the cheaper half of sending. Not thread-safe."""
+    """Encodes frames, reusing one packer because a warm buffer is cheaper. It is not thread-safe."""
 
     def __init__(self) -> None:
         self._packer = msgpack.Packer(autoreset=True)
 
     def encode(self, message: dict[str, Any]) -> bytes:
-        """One frame. Raises `FrameError` when it would be too long or holds what is no plain data: a bug of ours."""
+        """Return one frame. `FrameError` means a bug in the caller: the message is too long or not plain data."""
         try:
             body: bytes = self._packer.pack(message)
         except (TypeError, ValueError, OverflowError) as error:
-            self._packer.reset()  # else the half that was packed would stand before the next message
+            self._packer.reset()  # otherwise the partly packed message would precede the next one
             raise FrameError(f"a message of type {message.get('type')!r} is not plain data: {error}") from None
         if len(body) > FRAME_BYTES_MAX:
             kind = message.get("type")
@@ -47,10 +49,10 @@ class FrameWriter:
 
 
 class FrameReader:
-    """Cuts a stream of bytes into messages; holds one unfinished frame and what came with it."""
+    """Splits a byte stream into messages, and buffers the bytes that have not been decoded yet."""
 
     def __init__(self, body_bytes_max: int = HANDSHAKE_BYTES_MAX) -> None:
-        self.body_bytes_max = body_bytes_max  # raised by the owner when the other side is known
+        self.body_bytes_max = body_bytes_max  # the owner raises it once the peer is identified
         self._data: bytes | bytearray = b""
 
     def add(self, data: bytes) -> None:
@@ -62,7 +64,7 @@ class FrameReader:
         self._data += data
 
     def take(self, most: int | None = None) -> list[dict[str, Any]]:
-        """The messages that are complete, `most` at most. Raises `FrameError`; the reader is then of no more use."""
+        """Return the complete messages, up to `most`. After a `FrameError`, the reader is unusable."""
         data, start, size = self._data, 0, len(self._data)
         messages: list[dict[str, Any]] = []
         while size - start >= _HEAD.size and (most is None or len(messages) < most):
@@ -87,7 +89,7 @@ def _unpack(body: bytes | bytearray) -> dict[str, Any]:
         message = msgpack.unpackb(
             body,
             ext_hook=_no_extension,
-            max_ext_len=0,  # the hook is not asked for timestamps
+            max_ext_len=0,  # timestamps bypass `ext_hook`
             max_array_len=min(ITEMS_MAX, len(body)),
         )
     except (ValueError, TypeError, msgpack.UnpackException) as error:

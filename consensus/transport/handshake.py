@@ -1,10 +1,12 @@
-"""Which connection may become a link: the first messages of two nodes, and how each judges the other's.
+"""The handshake messages, and the rules that decide whether a connection becomes a link (pure).
 
-The node that dialled says hello, the other welcomes it or refuses it by name, the first confirms. Until the confirmation came the
-accepting side changes nothing: a handshake that lost a race, or is never finished, cannot disturb a link that works.
+The dialing node sends a hello, the other answers with a welcome or a refusal with a reason, and the first confirms. The
+accepting node keeps its existing link until the confirmation arrives, so a handshake that loses a race or never
+finishes cannot disturb a working link.
 
-Two nodes that dial one another at once: the one with the greater id refuses the other's hello as crossed, the other gives its own dial
-up. As neither begins a dial while a welcome of its own is unanswered, exactly one of the two becomes the link.
+If two nodes dial each other simultaneously, the one with the greater ID refuses the other's hello as *crossed*, and the
+other abandons its own attempt. Neither starts to dial while its own welcome is unconfirmed, so exactly one of the two
+connections becomes the link.
 """
 
 from __future__ import annotations
@@ -19,14 +21,14 @@ from quorate.consensus.transport.frames import FrameError
 PROTOCOL_MIN = 1
 PROTOCOL_MAX = 2  # 1: Quorate 0.1 and 0.2
 MESSAGES_PROTOCOL = 2  # the first with application messages; its nodes also know every built-in opcode
-FORMAT = 2  # of journal, snapshots and entries; 1 were single files without segments
+FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_LETTERS_MAX = 255
 SENTENCE_LETTERS_MAX = 300
 URI_PREFIX = "quorate:"  # a certificate names its node as URI `quorate:<node id>`
 
 
 class Reason(enum.Enum):
-    """Why a connection is no link; the value travels."""
+    """The reason why a connection failed or was refused. The value is sent to the peer."""
 
     SILENT = "silent"
     RUBBISH = "rubbish"
@@ -42,12 +44,12 @@ class Reason(enum.Enum):
     TOO_MANY = "too-many"
     UNREACHABLE = "unreachable"
     LOST = "lost"
-    CROSSED = "crossed"  # no fault: see above
+    CROSSED = "crossed"  # both nodes dialed simultaneously, which is not an error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """What a node says of itself, field by field in its greeting."""
+    """The description of a node that it sends in its hello or welcome."""
 
     cluster: str
     node: str
@@ -59,18 +61,18 @@ class Identity:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
     own: Identity
-    to: str  # the node that the caller means to reach
+    to: str  # the node that the sender intends to reach
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Welcome:
     own: Identity
-    protocol: int  # the one that both speak from now on
+    protocol: int  # the protocol that both nodes use from now on
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Confirm:
-    """The caller agrees: the link counts."""
+    """The dialing node's final message, which establishes the link."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +97,10 @@ def encode_handshake(message: HandshakeMessage) -> dict[str, Any]:
 
 
 def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
-    """Raises `FrameError`. Unknown fields are left to newer versions; an unknown reason counts as rubbish."""
+    """Decode a handshake message, or raise `FrameError`.
+
+    Unknown fields are ignored for compatibility with newer versions. An unknown reason becomes `Reason.RUBBISH`.
+    """
     match message["type"]:
         case "hello":
             return Hello(own=_identity_from_map(message), to=_text(message, "to"))
@@ -113,7 +118,7 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
 
 
 def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
-    """By the node that was called. `certified`: the URIs of the caller's certificate, None without TLS."""
+    """Answer a hello. `certified` has the URIs in the dialing node's certificate, or is `None` without TLS."""
     caller = hello.own
     if caller.cluster != own.cluster:
         return _other_cluster(own, caller)
@@ -133,7 +138,7 @@ def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) 
 
 
 def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collection[str] | None) -> Confirm | Refusal:
-    """By the node that called `to`."""
+    """Answer a welcome on the node that dialed `to`."""
     called = welcome.own
     if called.cluster != own.cluster:
         return _other_cluster(own, called)
@@ -148,7 +153,7 @@ def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collectio
 
 
 def choose_protocol(one: Identity, other: Identity) -> int | None:
-    """The newest that both speak."""
+    """Return the newest protocol that both nodes speak, or `None` if there is none."""
     newest = min(one.protocol_max, other.protocol_max)
     return newest if newest >= max(one.protocol_min, other.protocol_min) else None
 

@@ -1,7 +1,7 @@
-"""From a connection to a link (shell): accepts, carries the handshake out, refuses with a reason, and gives up in time.
+"""Turns connections into links: accepts them, runs the handshake and enforces its deadline (shell).
 
-A connection whose node is not known yet costs little: few at a time, the bytes of a handshake and 2 s each. A refused node is sent
-the reason where that is possible, so that both operators read the same sentence; the own log repeats each reason once in a while.
+Unidentified connections are cheap, because their number, frame size and duration (2 s) are limited. Where possible, a
+refused peer is sent the reason, so that both nodes log the same message. The logging is rate-limited.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from quorate.consensus.transport.stream import Cipher, NotTls, Stream
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 HANDSHAKE_S = 2.0
-FAREWELL_S = 0.5  # a refused connection is closed so much later, when the peer has read the reason
-ACCEPT_PAUSE_S = 0.5  # after a failed accept: what waits there would make the loop spin
-ACCEPTS_MAX = 16  # in one round: a flood must not keep the caller of `receive` waiting
-UNIDENTIFIED_MAX = 64  # accepted and not linked; beyond that the busiest host loses its oldest
-LINKS_MAX = 64  # beyond it only peers that this node dials get a link; a group is 3 to 7 nodes
+FAREWELL_S = 0.5  # the delay before a refused connection is closed, so that the peer can read the reason
+ACCEPT_PAUSE_S = 0.5  # after a failed accept, because the pending connection would cause a busy loop
+ACCEPTS_MAX = 16  # per round, so that a flood of connections cannot block `receive`
+UNIDENTIFIED_MAX = 64  # incoming connections without a link; beyond this, the busiest host's oldest is closed
+LINKS_MAX = 64  # beyond this, only peers that this node dials get a link; a typical group has 3 to 7 nodes
 TLS_BEGINS = b"\x16\x03"
 _log = logging.getLogger(__name__)
 
 
 class LinkSetup:
-    """`links` is only read here: the peers that are linked now. Every method returns at once."""
+    """Manages connections until they are linked. No method blocks, and `links`, the current links, is only read."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class LinkSetup:
         self._now = 0.0
         self._accept_at: float | None = None  # set while accepting is paused
         self._welcomed: dict[str, Connection] = {}
-        self._unidentified: dict[Connection, None] = {}  # accepted, oldest first
+        self._unidentified: dict[Connection, None] = {}  # incoming connections without a link, oldest first
         selector.register(listener.sock, selectors.EVENT_READ)
 
     def say(self, who: str, reason: Reason, sentence: str) -> None:
@@ -91,7 +91,7 @@ class LinkSetup:
         self.dialer.close()
 
     def accept(self, now: float) -> None:
-        """The listener is readable."""
+        """Accept pending connections. Call this when the listener is readable."""
         self._now = now
         for _ in range(ACCEPTS_MAX):
             try:
@@ -120,7 +120,7 @@ class LinkSetup:
             connection.watch(self._selector)
 
     def look(self, now: float) -> None:
-        """Does what is due: deadlines, new dials, accepting again."""
+        """Resume accepting after a pause, end overdue connections, and dial the peers that are due."""
         self._now = now
         if self._accept_at is not None and now >= self._accept_at:
             self._accept_at = None
@@ -131,7 +131,7 @@ class LinkSetup:
         self.dialer.begin_due({*self._links, *self._welcomed}, now)
 
     def serve(self, connection: Connection, mask: int, now: float) -> bool:
-        """The socket is ready. True: the connection has become the link to `connection.peer`; the caller takes it over."""
+        """Handle a ready socket. Return true if the connection has become a link, which the caller then owns."""
         self._now = now
         try:
             if connection.state is ConnectionState.CONNECTING:
@@ -186,7 +186,7 @@ class LinkSetup:
             self._received(connection, decode_handshake(messages[0]))
 
     def _received(self, connection: Connection, message: HandshakeMessage) -> None:
-        """Answers one message of the handshake."""
+        """Handle one handshake message."""
         match message:
             case Hello() if connection.state is ConnectionState.GREETING and not connection.is_call:
                 verdict = self._judge_caller(connection, message)
@@ -235,7 +235,7 @@ class LinkSetup:
         connection.stream.write(self._writer.encode(encode_handshake(message)))
 
     def _refuse(self, connection: Connection, refusal: Refusal, who: str = "") -> None:
-        """Logs the reason and, where the peer can read it, sends it."""
+        """Log a refusal, and send it to the peer if the peer is able to read it."""
         if refusal.reason is not Reason.CROSSED:
             self.say(who or connection.who, refusal.reason, refusal.sentence)
         cipher = connection.stream.cipher
@@ -260,7 +260,7 @@ class LinkSetup:
         self._end(call, "")
 
     def _without_tls(self, connection: Connection, data: bytes) -> None:
-        """The peer answers without TLS, and this node wants it. Of such an answer only a refusal is believed."""
+        """Handle a peer that does not use TLS although this node does. Only a refusal is accepted from such a peer."""
         if not connection.is_call:
             connection.stream.cipher = None  # so that the peer can read the reason
             sentence = f"node {self._own.node} requires TLS: set --tls-dir on all nodes"
@@ -295,12 +295,12 @@ class LinkSetup:
             self.say(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {sentence}")
 
     def _make_room(self) -> None:
-        """Closes the oldest connection of the host that has most of them, so that a flood from one host displaces only itself."""
+        """Close the oldest connection of the host that has the most, so that a flooding host displaces only itself."""
         busiest = Counter(one.host for one in self._unidentified).most_common(1)[0][0]
         self._leave(next(one for one in self._unidentified if one.host == busiest))
 
     def _end(self, connection: Connection, sentence: str) -> None:
-        """The connection does not become a link. `sentence` is logged if this node dialled."""
+        """Close a connection that did not become a link. `sentence` is logged if the connection was outgoing."""
         if connection.is_call:
             self.dialer.failed(connection, sentence, self._now)
         else:
@@ -311,7 +311,7 @@ class LinkSetup:
         connection.close(self._selector)
 
     def _release(self, connection: Connection) -> None:
-        """Forgets the connection: it is a link now, or closed."""
+        """Stop tracking a connection that has become a link or is being closed."""
         self._unidentified.pop(connection, None)
         if self._welcomed.get(connection.peer) is connection:
             del self._welcomed[connection.peer]

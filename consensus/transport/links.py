@@ -1,10 +1,11 @@
-"""Links to peers: what the Raft layer needs of a network, and its form over TCP (shell).
+"""The `Links` interface through which Raft reaches its peers, and its TCP implementation (shell).
 
-One thread calls everything here and waits only inside `receive`: a message takes no detour between threads. `send` writes to the
-socket at once, `receive` decodes what came straight for its caller. `link_setup.py` turns connections into links in the same loop.
+A *link* is a connection that has completed the handshake. One thread does all the work and blocks only in `receive`, so
+messages never pass between threads. `send` writes to the socket immediately, and `receive` returns decoded messages
+directly to its caller. `link_setup.py` runs the handshakes in the same loop.
 
-The newest link of a peer replaces the older one: the peer may have restarted, and the old connection would be found dead only after
-`IDLE_S`. `handshake.py` says why two nodes that call one another at once still end with one link.
+A new link to a peer replaces the old one, because the peer may have restarted and the old connection would time out
+only after `IDLE_S`. `handshake.py` explains why two nodes that dial each other simultaneously end up with one link.
 """
 
 from __future__ import annotations
@@ -26,15 +27,15 @@ from quorate.consensus.transport.resolver import Resolver
 from quorate.consensus.transport.stream import OUT_BYTES_MAX, READ_BYTES
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
-IDLE_S = 3.5  # without a byte from the peer: three pings of the Raft layer did not come
+IDLE_S = 3.5  # a link is closed after this long without data, which means three missed pings
 MESSAGE_BACKLOG_BYTES = OUT_BYTES_MAX // 8  # the rest of a link's buffer is reserved for Raft
-LOOK_S = 0.1  # how exactly deadlines are kept
-AWAY_S = 0.5  # a look that is so late finds silence because this thread did not read: this process was stopped, or its disk was slow
+LOOK_S = 0.1  # the interval at which deadlines are checked
+AWAY_S = 0.5  # a check this late means that this thread was paused or blocked on disk, so peers only seem silent
 
 
 @dataclass(frozen=True, slots=True)
 class Connected:
-    """A new link. What was sent over an older one may or may not have arrived."""
+    """A new link was established. Messages sent over an earlier link may or may not have arrived."""
 
     peer: str
 
@@ -54,19 +55,24 @@ LinkEvent = Connected | Disconnected | Received
 
 
 class Links(Protocol):
-    """Peers are named by node id ("host:port"). One thread calls everything but `wake`. The order of messages is kept within a link."""
+    """The links to peers, which are identified by `host:port`.
+
+    Messages stay in order within a link. One thread calls every method except `wake`.
+    """
 
     def send(self, peer: str, message: dict[str, Any]) -> bool:
-        """Never blocks. False: no link, or too much is waiting for it; the message is dropped. A message that was given here must
-        not be changed afterwards."""
+        """Send a message without blocking. The caller must not mutate it afterward.
+
+        Return false and drop the message if there is no link or its send buffer is full.
+        """
         ...
 
     def dial(self, peer: str) -> None:
-        """Keeps a link to this peer. Idempotent."""
+        """Connect to this peer, and reconnect whenever the link is lost. This is idempotent."""
         ...
 
     def forget(self, peer: str) -> None:
-        """No longer calls it; an open link is closed."""
+        """Stop dialing this peer, and close its link if there is one."""
         ...
 
     def require(self, protocol: int) -> None:
@@ -74,19 +80,22 @@ class Links(Protocol):
         ...
 
     def receive(self, wait_s: float) -> list[LinkEvent]:
-        """Waits until something came, `wake()`, or `wait_s`."""
+        """Return the new events, waiting until there is one, `wake` is called or `wait_s` has passed."""
         ...
 
     def wake(self) -> None:
-        """Any thread: ends the current or the next `receive`."""
+        """Make the current or next `receive` return. Any thread may call this."""
         ...
 
     def close(self) -> None: ...
 
 
 class SocketLinks:
-    """`listen` is the id of this node, the address that its peers call, and where it listens unless `bind` says otherwise
-    (behind a proxy). Raises `PortInUse`, `CertificateError`."""
+    """`Links` over TCP. The constructor raises `PortInUse` or `CertificateError`.
+
+    `listen` is this node's ID and the address that its peers dial. The node listens there unless `bind` gives another
+    address, as it would behind a proxy.
+    """
 
     def __init__(
         self,
@@ -180,8 +189,8 @@ class SocketLinks:
                     self._serve(connection, mask)
                 elif key.fileobj is self._woken:
                     is_woken = True
-                    # The read may take in the byte of one who wakes just now. Were the flag cleared before it, that one
-                    # would set it again, for a byte that is gone, and no later `wake` would reach this node.
+                    # Clear the flag only after the read. Otherwise the read could consume the byte of a concurrent
+                    # `wake` and leave its flag set, and no later `wake` would send a byte.
                     self._woken.recv(64)
                     self._is_woken = False
                 else:
@@ -198,7 +207,7 @@ class SocketLinks:
             try:
                 self._waker.send(b"w")
             except OSError:
-                return  # full: it wakes anyway; closed: no thread waits
+                return  # either the buffer is full, so a wakeup is pending, or the socket is closed, so no thread waits
 
     def close(self) -> None:
         if self._is_closed:
@@ -215,8 +224,8 @@ class SocketLinks:
             sock.close()
 
     def _name_found(self) -> None:
-        """On the DNS thread."""
-        self._look_at = 0.0  # lost in a race, it costs LOOK_S
+        """Trigger a dial once a name is resolved. This runs on the DNS thread."""
+        self._look_at = 0.0  # if a race overwrites this, the dial is delayed by at most LOOK_S
         self.wake()
 
     def _serve(self, connection: Connection, mask: int) -> None:
@@ -242,7 +251,7 @@ class SocketLinks:
             self._link(connection)
 
     def _take(self, link: Connection) -> None:
-        """Hands on what is complete."""
+        """Turn the link's complete frames into `Received` events."""
         peer = link.peer
         try:
             self._events += [Received(peer, message) for message in link.reader.take()]
@@ -274,7 +283,7 @@ class SocketLinks:
 
     def _look(self, now: float) -> None:
         was_away = now - self._looked_at > AWAY_S and not self._was_away
-        self._was_away = was_away  # excused once: then what had come meanwhile has been read
+        self._was_away = was_away  # skip the idle check only once, since pending data is read before the next one
         self._looked_at, self._look_at = now, now + LOOK_S
         if not was_away:
             for link in list(self._links.values()):

@@ -1,4 +1,7 @@
-"""The port that peers connect to (shell). A failed accept, mostly for want of file descriptors, never closes it."""
+"""The socket on which a node accepts peers (shell).
+
+A failed accept, usually for lack of file descriptors, never closes the socket.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from quorate.consensus.errors import ConsensusError, PortInUse
 from quorate.consensus.transport.resolver import split_address
 
 BACKLOG = 128
-NAME_WITHIN_S = 15.0  # a container's name is in DNS some seconds after its start
+NAME_WITHIN_S = 15.0  # a container's name can appear in DNS several seconds after it starts
 AGAIN_S = 0.2
 NOT_YET = (socket.EAI_NONAME, socket.EAI_AGAIN, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
@@ -20,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 
 class Listener:
-    """Raises `PortInUse`, or `ConsensusError` when the host is not this machine's."""
+    """A listening socket. The constructor raises `PortInUse`, or `ConsensusError` if the address is not local."""
 
     def __init__(self, listen: str) -> None:
         try:
@@ -30,7 +33,7 @@ class Listener:
         except (OSError, ValueError) as error:
             raise ConsensusError(f"cannot listen on {listen}: {error}") from None
         try:
-            self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # after a crash, at once again
+            self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # allows an immediate restart after a crash
             self.sock.setblocking(False)
             self.sock.bind(address)
             self.sock.listen(BACKLOG)
@@ -43,21 +46,21 @@ class Listener:
             ) from None
 
     def accept(self) -> tuple[socket.socket, str] | None:
-        """A connection and the host it comes from; None when none waits. Raises OSError: try again a little later."""
+        """Return a pending connection and its remote host, or `None`. After an `OSError`, try again later."""
         try:
             sock, address = self.sock.accept()
         except (BlockingIOError, ConnectionAbortedError, InterruptedError):
             return None
         try:
             prepare(sock)
-        except OSError:  # it has gone already
+        except OSError:  # the peer has already disconnected
             sock.close()
             return None
         return sock, str(address[0])
 
 
 def _own_address(host: str, port: int) -> tuple[int, int, Any]:
-    """Waits a little for a name that is not known yet. Raises OSError."""
+    """Resolve the address to listen on, waiting up to `NAME_WITHIN_S` for an unknown name, or raise `OSError`."""
     deadline = time.monotonic() + NAME_WITHIN_S
     is_said = False
     while True:
@@ -77,4 +80,4 @@ def _own_address(host: str, port: int) -> tuple[int, int, Any]:
 
 def prepare(sock: socket.socket) -> None:
     sock.setblocking(False)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # acknowledgements must not wait for more data
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # acknowledgments must not wait for more data

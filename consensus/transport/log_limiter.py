@@ -1,20 +1,21 @@
-"""Limits the log of refused connections: each (peer, reason) once in a while, and never more than a few lines a minute.
+"""Rate-limits the log messages about failed connections, both per (peer, reason) and in total.
 
-A wrong node tries again twice a second and a port scan comes from a thousand places: an operator needs the first line of each.
+A misconfigured node retries twice per second, and a port scan can come from a thousand addresses. An operator needs
+only the first message about each.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict, deque
 
-AGAIN_S = 600.0  # the same trouble is said again, so that it stands in today's log too
+AGAIN_S = 600.0  # a persistent problem is logged again at this interval, so that it appears in recent logs
 REMEMBERED_MAX = 256
-LINES_MAX = 20  # in LINES_WITHIN_S, of all peers together
+LINES_MAX = 20  # per LINES_WITHIN_S, for all peers together
 LINES_WITHIN_S = 60.0
 
 
 class LogLimiter:
-    """`counted`: all refusals, logged or not."""
+    """Decides which connection problems to log. `counted` is the number of all problems, logged or not."""
 
     def __init__(self) -> None:
         self.counted = 0
@@ -38,6 +39,6 @@ class LogLimiter:
         return True
 
     def forget(self, who: str) -> None:
-        """It is linked now: new trouble with it is worth a line again."""
+        """Forget a peer that is now linked, so that its next problem is logged again."""
         for key in [key for key in self._said_at if key[0] == who]:
             del self._said_at[key]

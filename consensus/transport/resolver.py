@@ -1,6 +1,6 @@
-"""Names to addresses on a thread of its own: a name server that does not answer must never hold up consensus (shell).
+"""Resolves host names on a separate thread, so that an unresponsive DNS server never blocks Raft (shell).
 
-Numeric addresses need no thread. What was found is used for 5 s, so that a peer that moved is found again soon.
+Numeric addresses need no thread. Results are cached for only 5 s, so that a peer whose address changes is soon found.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 CACHED_S = 5.0
-ADDRESSES_MAX = 8  # of one name
-NAMES_MAX = 256  # peers are few; a bound all the same
+ADDRESSES_MAX = 8  # per name
+NAMES_MAX = 256  # a safety bound, far above the number of peers
 
 SocketAddress = tuple[socket.AddressFamily, tuple[str, int] | tuple[str, int, int, int]]
 
@@ -21,11 +21,11 @@ SocketAddress = tuple[socket.AddressFamily, tuple[str, int] | tuple[str, int, in
 @dataclass(frozen=True, slots=True)
 class ResolvedName:
     addresses: tuple[SocketAddress, ...]
-    trouble: str  # why there is none
+    trouble: str  # the error message if there are no addresses
 
 
 class Resolver:
-    """`look_up` is called by one thread and never waits; `found()` is called on the DNS thread when an answer came."""
+    """A non-blocking resolver. One thread calls `look_up`, and the DNS thread calls `found` after each lookup."""
 
     def __init__(self, clock: Callable[[], float], found: Callable[[], None]) -> None:
         self._clock, self._found = clock, found
@@ -35,7 +35,7 @@ class Resolver:
         self._thread: threading.Thread | None = None
 
     def look_up(self, peer: str) -> ResolvedName | None:
-        """None: not yet known, ask again after `found()`."""
+        """Return the peer's addresses, or `None` if the lookup is pending. In that case, call again after `found`."""
         try:
             host, port = split_address(peer)
         except ValueError as error:
@@ -55,7 +55,7 @@ class Resolver:
         return None
 
     def stop(self) -> None:
-        """Does not wait: the thread may hang in a name server's time-out for long, and holds nothing."""
+        """Ask the thread to stop, without joining it: it holds no resources and may be stuck in a slow lookup."""
         self._questions.put(None)
 
     def _run(self) -> None:
@@ -69,7 +69,7 @@ class Resolver:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """ "host:port" or "[v6]:port". Raises ValueError."""
+    """Split `host:port` or `[IPv6 address]:port` into host and port, or raise `ValueError`."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal() or not 0 < int(port) < 65_536:
         raise ValueError(f"{address!r} is not a valid address: expected host:port")

@@ -1,8 +1,8 @@
-"""One connection as a stream of bytes that never blocks: a socket, TLS if wanted, and what could not be sent yet (shell).
+"""A non-blocking byte stream over a socket, with optional TLS and a send buffer (shell).
 
-TLS runs on memory buffers instead of wrapping the socket: then one recv brings many records, one send carries many, and a TLS
-connection waits for exactly what a plain one waits for (OpenSSL's own "wants to read in order to write" never reaches the selector).
-Every method may raise OSError, of which `ssl.SSLError` is one: the connection is then over.
+TLS runs on memory buffers instead of wrapping the socket. One `recv` or `send` can then carry many TLS records, and a
+TLS connection waits for the same events as a plain one: OpenSSL's need to read before writing never reaches the
+selector. Any method may raise `OSError`, including `ssl.SSLError`, after which the connection is unusable.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ import socket
 import ssl
 from typing import Any
 
-OUT_BYTES_MAX = 2 << 20  # a full window of entries and some chunks; more would only make heartbeats late
+OUT_BYTES_MAX = 2 << 20  # a full window of entries and some snapshot chunks; more would only delay heartbeats
 READ_BYTES = 256 * 1024
-TLS_RECORD_BYTES = 16 * 1024  # OpenSSL hands out one record a call
-_TLS_RECORD_KINDS = range(20, 25)  # first byte of every TLS record; a frame's length is too small to begin so
+TLS_RECORD_BYTES = 16 * 1024  # OpenSSL returns one record per call
+_TLS_RECORD_KINDS = range(20, 25)  # the first byte of a TLS record; no valid frame length starts with these
 
 
 class NotTls(OSError):
-    """The other side answers without TLS. `data` is what it sent."""
+    """The peer does not use TLS. `data` is the bytes that it sent."""
 
     def __init__(self, data: bytes) -> None:
         super().__init__("the peer does not use TLS")
@@ -26,7 +26,7 @@ class NotTls(OSError):
 
 
 class Cipher:
-    """TLS between bytes and bytes."""
+    """A TLS session that encrypts and decrypts bytes in memory."""
 
     def __init__(self, context: ssl.SSLContext, *, is_server: bool) -> None:
         self._received, self._to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -35,7 +35,7 @@ class Cipher:
         self._has_begun = False
 
     def certified(self) -> frozenset[str]:
-        """The URIs that the other side's certificate names."""
+        """Return the URIs in the peer's certificate."""
         certificate: dict[str, Any] = self._tls.getpeercert() or {}
         names: list[tuple[str, str]] = certificate.get("subjectAltName", ())
         return frozenset(value for kind, value in names if kind == "URI")
@@ -48,7 +48,7 @@ class Cipher:
             return
 
     def decrypt(self, data: memoryview) -> bytes:
-        """What became readable. The handshake is done on the way."""
+        """Process received bytes, advancing the handshake if necessary, and return the available plaintext."""
         if not self._has_begun:
             if data[0] not in _TLS_RECORD_KINDS:
                 raise NotTls(bytes(data))
@@ -66,22 +66,22 @@ class Cipher:
                     break
                 parts.append(part)
         except ssl.SSLWantReadError:
-            pass  # a record that is not complete yet
+            pass  # the last record is incomplete
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def encrypt(self, data: bytes) -> bytes:
         written = self._tls.write(data)
-        while written < len(data):  # OpenSSL takes one record of 16 KiB a call
+        while written < len(data):  # OpenSSL takes one 16 KiB record per call
             written += self._tls.write(memoryview(data)[written:])
         return self._to_send.read()
 
     def to_send(self) -> bytes:
-        """What TLS itself wants to say: handshake, alert, new keys."""
+        """Return the pending output of TLS itself: handshake messages, alerts and key updates."""
         return self._to_send.read() if self._to_send.pending else b""
 
 
 class Stream:
-    """`unsent_bytes` above zero: call `flush` when the socket can be written."""
+    """A buffered connection. While `unsent_bytes` is not zero, call `flush` whenever the socket is writable."""
 
     def __init__(self, sock: socket.socket, cipher: Cipher | None) -> None:
         self.sock = sock
@@ -93,7 +93,7 @@ class Stream:
         return len(self._unsent)
 
     def write(self, data: bytes) -> bool:
-        """Tries the socket at once. False: too much is waiting already, nothing was taken."""
+        """Send the data immediately, or buffer it. Return false and send nothing if the buffer is too full."""
         unsent = self._unsent
         if unsent and len(unsent) + len(data) > OUT_BYTES_MAX:
             return False
@@ -101,7 +101,10 @@ class Stream:
         return True
 
     def read(self, buffer: memoryview) -> bytes | None:
-        """What came, b"" when it was TLS' own, None at the end. Raises BlockingIOError when nothing is there."""
+        """Return the received data, `b""` if only TLS control data arrived, or `None` at the end of the stream.
+
+        Raise `BlockingIOError` if there is nothing to read.
+        """
         count = self.sock.recv_into(buffer)
         if count == 0:
             return None
@@ -115,7 +118,7 @@ class Stream:
             self.begin()
 
     def begin(self) -> None:
-        """Sends what TLS itself has to say."""
+        """Send any pending output of TLS itself, such as handshake messages."""
         if self.cipher is not None and (own := self.cipher.to_send()):
             self._send(own)
 

@@ -1,7 +1,8 @@
-"""What this node shows its peers, and whom it believes: taken up anew when its files were renewed (shell).
+"""Holds this node's TLS contexts, and reloads them when the certificate files change (shell).
 
-New links use the new files; those that stand go on. Files that cannot be used, as while they are copied one by one, leave the old ones in
-force. From thirty days before the end the log says so once a day.
+New connections use the new files, and existing ones continue. If the files are unusable, for example while they are
+being copied one by one, the old ones stay in effect. From 30 days before the certificate expires, a warning is logged
+daily.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ _log = logging.getLogger(__name__)
 
 
 class TlsIdentity:
-    """Raises `CertificateError` for files that cannot be used at the start. For the thread of the links; `ends` for any."""
+    """This node's current TLS contexts. The constructor raises `CertificateError` if the files are unusable.
+
+    Only the thread that owns the links may use it, except that any thread may read `ends`.
+    """
 
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
         self._files, self._node = files, node
@@ -43,7 +47,7 @@ class TlsIdentity:
         if now < self._look_at:
             return
         self._look_at = now + LOOK_EVERY_S
-        with contextlib.suppress(OSError):  # away for a moment
+        with contextlib.suppress(OSError):  # a file may be missing briefly while it is replaced
             contents = self._files.contents()
             if contents != self._seen:
                 self._seen = contents
