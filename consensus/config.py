@@ -1,4 +1,4 @@
-"""Settings of a ledger node, checked once (values)."""
+"""The validated settings of a ledger node."""
 
 from __future__ import annotations
 
@@ -9,17 +9,21 @@ from quorate.consensus.errors import Refused
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LedgerConfig:
-    """Times of one Raft group; all nodes of a group should have the same.
+    """The timing and snapshot settings of a Raft group. All nodes of a group should use the same values.
 
-    heartbeat_s: a leader speaks at least this often. Longer: slower to notice a loss; shorter: more idle work.
-    election_min_s, election_max_s: a follower that hears no leader for a random time between them asks for an election.
-    leader_fallback_s: a leader that hears no majority for this long steps down; at most election_min_s, so that two leaders never
-    serve at once for longer than it takes to elect the second.
-    lease_s: a session that has not been renewed for this long is closed by the leader (plus `lease_margin_s`).
-    snapshot_every_s, snapshot_entries: whichever comes first starts a snapshot.
-    kept_entries: log entries kept in memory behind a snapshot, so that a follower that lags a little needs no snapshot.
-    snapshot_chunk_bytes: of one message while a snapshot is sent; at most half of the largest frame.
-    sync_interval_s: with SyncMode.INTERVAL marks are flushed this often.
+    Attributes:
+        heartbeat_s: The longest interval between a leader's messages. A longer one detects failures later, and a
+            shorter one costs more when idle.
+        election_min_s, election_max_s: A follower starts an election after a random time in this range without a
+            message from the leader.
+        leader_fallback_s: A leader steps down after this long without contact with a quorum. It is at most
+            `election_min_s`, so that two leaders overlap for no longer than it takes to elect the second.
+        lease_s: The leader closes a session that has not been renewed for this long plus `lease_margin_s`.
+        snapshot_every_s, snapshot_entries: A snapshot starts when either limit is reached.
+        kept_entries: The number of entries before a snapshot that stay in memory, so that a slightly lagging follower
+            needs no snapshot.
+        snapshot_chunk_bytes: The size of one message of a snapshot transfer, at most half of the largest frame.
+        sync_interval_s: The interval at which marks are flushed with `SyncMode.INTERVAL`.
     """
 
     heartbeat_s: float = 0.1

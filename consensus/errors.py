@@ -1,4 +1,4 @@
-"""The exceptions of the key service. A refused call certainly had no effect; a call with an unknown outcome may have."""
+"""The exceptions of the key service. A refused call had no effect; a call with an unknown outcome may have had one."""
 
 from __future__ import annotations
 

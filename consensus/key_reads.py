@@ -1,7 +1,8 @@
-"""What the key service reads from the local replica: it may lag behind the group, and never waits.
+"""The methods of `KeyService` that read the local replica. They never wait, and the replica may lag.
 
-Any thread may read while the Raft thread applies: each read is a few calls that are atomic under the interpreter's lock, on tables that
-never change what they have handed out. Several reads are no single moment. A barrier before a read makes it as new as the call.
+Any thread may read while the Raft thread applies entries. Each read consists of a few operations that are atomic under
+the GIL, and the tables never mutate a value that they have returned. Separate reads may see different states. A read
+after a barrier sees everything that was committed before the barrier.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What an embedder holds: unique keys, claims and the executed set, agreed by a majority (shell).
+"""The public `KeyService`: starting, stopping and membership changes (shell).
 
-Here it is started and stopped, and its group changed; its calls are in `key_calls.py`, its reads of the local replica in
-`key_reads.py`. `replica/raft_thread.py` owns the ledger and the log behind both.
+Its replicated calls are in `key_calls.py`, and its reads of the local replica are in `key_reads.py`. The ledger and the
+log belong to the thread in `replica/raft_thread.py`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.resolver import split_address
 
-MEMBERSHIP_TIMEOUT_S = 15.0  # a new node is fed the snapshot before it counts
+MEMBERSHIP_TIMEOUT_S = 15.0  # a new node must catch up, possibly from a snapshot, before it is added
 HAND_OVER_S = 1.0
 
 GroupEdit = Callable[[set[str]], set[str]]
@@ -141,7 +141,7 @@ class KeyService(KeyCalls, KeyReads):
             DataDirectoryError: The data directory is in use, belongs to another node, or is damaged.
             CertificateError: The TLS files cannot be used.
         """
-        if self._raft is not None:  # its `tables` hold what the first life has put there
+        if self._raft is not None:  # a restart would reuse `tables`, which still hold the state of the first run
             raise Refused(f"the key service of {self._listen} can be started only once: create a new KeyService")
         for address in (self._listen, *self._peers):
             _check_address(address, "cannot start the key service")
@@ -344,7 +344,7 @@ class KeyService(KeyCalls, KeyReads):
         return await aresult(self._start_change(edit, left_s), left_s)
 
     def _start_change(self, edit: GroupEdit, timeout_s: float) -> Future[tuple[str, ...]]:
-        """Behind a barrier: a replica that lags would take an earlier change for the one that is wanted."""
+        """Propose a membership change. Call a barrier first, or a lagging replica may compare with outdated members."""
         before = self.members()
         after = edit(set(before))
         if after != set(before):
@@ -376,7 +376,7 @@ def _check_address(address: str, failure: str) -> None:
 
 @contextmanager
 def _before_any_change() -> Iterator[None]:
-    """Whatever becomes of a barrier without an answer, no change was proposed."""
+    """Report an unanswered barrier as `NoQuorum`, because no change has been proposed yet."""
     try:
         yield
     except OutcomeUnknown as error:

@@ -1,7 +1,8 @@
-"""From an operation to a future that ends: sent in parts, joined again, repeated under its id when its outcome is unknown (shell).
+"""Sends operations to the Raft thread, combines their results, and repeats calls with an unknown outcome (shell).
 
-A call of more keys than fit an entry travels as several. Parts may end differently; the whole is *refused* only if every part was, and
-*unknown* if some took effect or may have. Its id then repeats what is open: unknown parts under their own ids, refused ones anew.
+A call with more keys than fit in one entry is sent in parts, which may end differently. The call is refused only if
+every part was refused. If some parts failed and others took effect or may have, its outcome is unknown. Repeating such
+a call resends the unknown parts under their own IDs and the refused parts as new calls.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ Answer = TypeVar("Answer")
 Item = TypeVar("Item")
 STALLED_AFTER_S = 1.0
 STALLED = "the Raft thread of this node is stalled, possibly by a slow disk: the call may or may not take effect"
-UNKNOWN_CALLS_MAX = 1024  # kept to be repeated; group commit keeps fewer entries than that
+UNKNOWN_CALLS_MAX = 1024  # calls remembered for `repeat`; `GroupCommit` keeps fewer entries than this
 
 Send = Callable[[Call, str | None], None]  # `RaftThread.call`
-Repeat = Callable[[str, float], Future[Any]]  # id of the call, timeout_s
+Repeat = Callable[[str, float], Future[Any]]  # takes the call ID and timeout_s
 
 
 class LedgerCalls:
-    """Thread-safe. `send` ends every call it is given, once, by its deadline."""
+    """A thread-safe tracker of calls. `send` must end every call exactly once, by its deadline."""
 
     def __init__(self, send: Send, wakeups: WakeupChains) -> None:
         self._send, self._wakeups = send, wakeups
@@ -41,7 +42,10 @@ class LedgerCalls:
         self._joined_ids = itertools.count(1)
 
     def ask(self, operation: Operation[Answer], timeout_s: float) -> Answer:
-        """`start` and wait, for a tenth of the cost: no future, and the answer is read on the caller's thread."""
+        """Send an operation and wait for its answer.
+
+        This costs a tenth as much as `start`, because it needs no future and decodes the answer on the caller's thread.
+        """
         waiter, timeout_s = Waiter(), arguments.timeout(timeout_s)
 
         def end(raw: Any, error: ConsensusError | None) -> None:
@@ -58,13 +62,13 @@ class LedgerCalls:
         raise error
 
     def ask_all(self, operations: Sequence[Operation[list[Item]]], timeout_s: float) -> list[Item]:
-        """Their answers one after the other."""
+        """Send the operations, wait, and return their answers concatenated in order."""
         if len(operations) == 1:
             return self.ask(operations[0], timeout_s)
         return result(self.start_all(operations, timeout_s), timeout_s)
 
     def start(self, operation: Operation[Answer], timeout_s: float, call_id: str | None = None) -> Future[Answer]:
-        """`call_id`: of the same operation, whose outcome is unknown."""
+        """Send an operation and return a future. Pass `call_id` to repeat a call whose outcome is unknown."""
         future: Future[Answer] = Future()
 
         def end(raw: Any, error: ConsensusError | None) -> None:
@@ -76,7 +80,7 @@ class LedgerCalls:
                 return
             try:
                 answer = operation.read(raw)
-            except Exception as fault:  # our fault, but not one to end the ledger's thread with
+            except Exception as fault:  # a bug in decoding must not kill the Raft thread
                 future.set_exception(fault)
             else:
                 future.set_result(answer)
@@ -99,7 +103,7 @@ class LedgerCalls:
         )
 
     def start_all(self, operations: Sequence[Operation[list[Item]]], timeout_s: float) -> Future[list[Item]]:
-        """Their answers one after the other."""
+        """Send the operations and return a future of their answers, concatenated in order."""
         if len(operations) == 1:
             return self.start(operations[0], timeout_s)
         return self.join(operations, [self.start(operation, timeout_s) for operation in operations])
@@ -168,7 +172,7 @@ class LedgerCalls:
                     again.append(part)
                 case OutcomeUnknown(call_id=str(part_id)):
                     again.append(self.start(operation, timeout_s, part_id))
-                case _:  # refused: it took no effect
+                case _:  # refused, so it had no effect and is sent as a new call
                     again.append(self.start(operation, timeout_s))
         return self.join(operations, again)
 
@@ -185,7 +189,7 @@ class LedgerCalls:
 
 
 def result(future: Future[Answer], timeout_s: float) -> Answer:
-    """The Raft thread ends each call by its deadline; a second later it is taken for stalled, say by a slow disk."""
+    """Wait for a result. If it is a second overdue, assume that the Raft thread is stalled, perhaps on disk."""
     try:
         return future.result(arguments.timeout(timeout_s) + STALLED_AFTER_S)
     except TimeoutError as error:

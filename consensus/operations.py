@@ -1,8 +1,8 @@
-"""Operations: how each call becomes a ledger command, and how the raw answer is read. Pure; `KeyService`, simulator and benches share it.
+"""Encodes each call as a ledger command and decodes the ledger's answer (pure).
 
-Each function checks its arguments here, so that a fault of the caller is an exception of the caller and no entry is proposed for it.
-Answers come in the order of the keys that were asked, doubled ones included. One operation takes at most `OPERATION_KEYS_MAX` keys:
-that many fit an entry whatever their numbers are.
+`KeyService`, the simulator and the benchmarks share this module. Each function validates its arguments, so an invalid
+call raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.
+An operation takes at most `OPERATION_KEYS_MAX` keys, which fit in one entry whatever their values.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from quorate.consensus.ledger.shares import NAME_CHARACTERS_MAX, TOTAL_MAX
 from quorate.consensus.replica.command_batch import MergeableCommand
 
 Answer = TypeVar("Answer")
-OPERATION_KEYS_MAX = 4096  # (key, attempt) pairs of any size: 14 bytes each, below the 60,000 of an entry
-FEW = 8  # numbers whose size is not worth measuring
-SHARED_PAIRS_MAX = 64  # of a call that shares its command with others
-FOREIGN_BYTES_MAX = 50_000  # of a command of another package's table: below the 60,000 of an entry
-COMMAND_BYTES = 64  # opcode, session, outcome and the framing, with room
+OPERATION_KEYS_MAX = 4096  # a (key, attempt) pair takes at most 14 bytes, and an entry holds 60,000
+FEW = 8  # up to this many numbers, the encoded size is estimated instead of measured
+SHARED_PAIRS_MAX = 64  # a call with more pairs is not merged with other calls
+FOREIGN_BYTES_MAX = 50_000  # limit for a custom table's command; an entry holds 60,000 bytes
+COMMAND_BYTES = 64  # generous estimate for the opcode, session, outcome and framing
 
 Pair = tuple[int, int]  # (key, after) or (key, attempt)
 
 
-_CLAIM_KINDS = tuple(ClaimKind)  # by number
+_CLAIM_KINDS = tuple(ClaimKind)  # indexed by value
 
 
 class ExecuteAnswer(enum.Enum):
@@ -129,14 +129,14 @@ class CancelAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation(Generic[Answer]):
-    command: Callable[[int], list[Any]]  # session -> ledger command
-    read: Callable[[Any], Answer]  # raw answer of the ledger -> what the caller gets
+    command: Callable[[int], list[Any]]  # builds the ledger command from the session number
+    read: Callable[[Any], Answer]  # converts the ledger's raw answer to the caller's result
     size_bytes: int = 32  # upper estimate of the encoded command
     needs_session: bool = False
     alone: bool = False
-    urgent: bool = False  # not before its entry is on disk, whatever the sync mode
-    mergeable: MergeableCommand | None = None  # the same command in a form that calls may share
-    opcode: int = 0  # of a command that version 0.1 does not have: refused until all members know it
+    urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
+    mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
+    opcode: int = 0  # set for commands that version 0.1 lacks, which are refused until all members support them
 
 
 def barrier() -> Operation[None]:
@@ -144,12 +144,12 @@ def barrier() -> Operation[None]:
 
 
 def flush() -> Operation[None]:
-    """A barrier whose entry, and so all before it, is on the disks of a majority."""
+    """Return a barrier that completes once its entry, and so every earlier one, is on the disks of a quorum."""
     return Operation(command=lambda _: [Opcode.BARRIER], read=lambda _: None, urgent=True)
 
 
 def close_session(number: int) -> Operation[None]:
-    """Of another node that has surely ended. Claims under it may be taken over from then on."""
+    """Close the session of a node that has certainly stopped, so that its claims can be taken over."""
     arguments.bounded("the session number", number)
     return Operation(command=lambda _: [Opcode.CLOSE_SESSION, number], read=lambda _: None)
 
@@ -164,11 +164,11 @@ def reserve(count: int) -> Operation[range]:
 
 
 def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
-    """(key, after): `after` is the attempt whose failure produced the record, 0 for its first."""
+    """Claim `(key, after)` pairs. `after` is the failed attempt that produced the record, or 0 for a first run."""
     flat = _pairs(pairs)
 
     def read(raw: list[int]) -> list[ClaimAnswer]:
-        if pairs and raw == raw[:3] * len(pairs):  # nearly always: the first attempt of each is this session's
+        if pairs and raw == raw[:3] * len(pairs):  # the usual case: every key got the same answer
             return [ClaimAnswer(kind=_CLAIM_KINDS[raw[0]], attempt=raw[1], session=raw[2])] * len(pairs)
         answers = [
             ClaimAnswer(kind=_CLAIM_KINDS[kind], attempt=attempt, session=session)
@@ -186,12 +186,12 @@ def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
 
 
 def release(pairs: Sequence[Pair]) -> Operation[list[bool]]:
-    """(key, attempt), not run. True: it was this session's claim and is free again."""
+    """Release `(key, attempt)` claims that were not run. An answer is true if this session held the claim."""
     return _ending(Opcode.RELEASE, pairs)
 
 
 def fail(pairs: Sequence[Pair]) -> Operation[list[bool]]:
-    """(key, attempt) whose retry record is acknowledged. True: it was this session's claim and has ended."""
+    """End `(key, attempt)` claims whose retry record is stored. An answer is true if this session held the claim."""
     return _ending(Opcode.FAIL, pairs)
 
 
@@ -209,7 +209,7 @@ def _ending(opcode: Opcode, pairs: Sequence[Pair]) -> Operation[list[bool]]:
 def execute(
     keys: Sequence[int] | Sequence[Pair], outcome: Outcome | str = Outcome.DONE
 ) -> Operation[list[ExecuteAnswer]]:
-    """Keys, or (key, attempt) for those that were claimed. An unknown outcome is a `ValueError`."""
+    """Mark keys, or `(key, attempt)` pairs of claimed keys, as executed. An invalid outcome raises `ValueError`."""
     ended = str(arguments.member("outcome", Outcome, outcome))
     if keys and isinstance(keys[0], tuple):
         pairs: Sequence[Pair] = keys  # type: ignore[assignment]
@@ -229,7 +229,7 @@ def execute(
 
 
 def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
-    """-> those now in doubt: claims of this session. A longer `why` is cut."""
+    """Put this session's claims in doubt. The answer lists the affected keys. A long `why` is truncated."""
     flat = _runs(keys)
     short = arguments.text("why", why)[:WHY_CHARACTERS_MAX]
     return Operation(
@@ -241,13 +241,13 @@ def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
 
 
 def resolve(keys: Iterable[int], decision: Decision) -> Operation[list[int]]:
-    """An operator's word on keys in doubt -> those that were."""
+    """Apply an operator's decision to keys in doubt. The answer lists the keys that were in doubt."""
     flat, decision = _runs(keys), arguments.member("decision", Decision, decision)
     return Operation(command=lambda _: [Opcode.RESOLVE, decision, flat], read=_listed, size_bytes=_size_bytes(flat))
 
 
 def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
-    """The first key to claim `value` wins it until `until_ms`, and until it is executed."""
+    """Bind `value` to `key` if it is free. The binding lasts until `until_ms` has passed and the key is executed."""
     _check_value(value)
     arguments.bounded("key", key)
     arguments.bounded("until_ms", until_ms)
@@ -259,7 +259,7 @@ def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
 
 
 def confirm(value: str, key: int) -> Operation[bool]:
-    """The broker has acknowledged the record of `key`. False: the binding is over, or another key has it."""
+    """Record that the broker has acknowledged the record of `key`. The answer is whether `value` is bound to it."""
     _check_value(value)
     arguments.bounded("key", key)
     return Operation(
@@ -268,7 +268,7 @@ def confirm(value: str, key: int) -> Operation[bool]:
 
 
 def unbind(value: str) -> Operation[UnbindAnswer]:
-    """Free for the next key that asks, before its time is over, if the one that has it was executed."""
+    """Free a unique value before it expires, provided that its key has been executed."""
     _check_value(value)
     return Operation(
         command=lambda _: [Opcode.UNBIND, value],
@@ -292,7 +292,7 @@ def cancel(keys: Sequence[int]) -> Operation[list[CancelAnswer]]:
 
 
 def share(rows: Sequence[ShareRow]) -> Operation[list[int]]:
-    """Of each total as much as is asked for, or what is free of it -> what this session holds."""
+    """Request a part of each total. The answer lists the amounts that this session now holds, which may be less."""
     plain = [_share_row(row) for row in arguments.sequence("rows", rows)]
     return Operation(
         command=lambda session: [Opcode.SHARE, session, plain],
@@ -314,13 +314,13 @@ def _share_row(row: ShareRow) -> list[Any]:
 
 
 def command(fields: Sequence[Any]) -> Operation[Any]:
-    """A command of a table that another package has brought, `[opcode, ...]` in plain msgpack data -> the answer of that table."""
+    """Send `[opcode, ...]`, as plain msgpack data, to a custom table. The answer is the table's own."""
     fields = arguments.sequence("fields", fields)
     if not fields or type(fields[0]) is not int or fields[0] < FIRST_FOREIGN_OPCODE:
         arguments.reject("fields", f"a list that begins with its opcode, {FIRST_FOREIGN_OPCODE} or above", fields)
     try:
         packed = msgpack.packb(list(fields))
-        plain = msgpack.unpackb(packed, strict_map_key=False)  # the caller may go on changing what it gave
+        plain = msgpack.unpackb(packed, strict_map_key=False)  # a deep copy, since the caller may mutate `fields`
     except (TypeError, ValueError, OverflowError) as error:
         raise InvalidArgument(f"a command must be plain msgpack data: {error}") from None
     if len(packed) > FOREIGN_BYTES_MAX:
@@ -331,7 +331,7 @@ def command(fields: Sequence[Any]) -> Operation[Any]:
 
 
 def change_group(before: Iterable[str], after: Iterable[str]) -> Operation[tuple[str, ...]]:
-    """One node more or one less. The leader refuses it unless the group is `before`."""
+    """Add or remove one member. The leader drops the change unless the current members are `before`."""
     old, new = sorted(set(before)), sorted(set(after))
     if not new:
         raise InvalidArgument("the last node of a group cannot be removed: stop it instead")
@@ -350,7 +350,7 @@ def _runs(keys: Iterable[int]) -> list[int]:
 
 
 def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, stride: int) -> MergeableCommand | None:
-    """Callers of one pair are the many; a call of many has no need of company."""
+    """Return the mergeable form of a small call, or `None` for a large one, which gains nothing from merging."""
     if not 0 < len(pairs) <= SHARED_PAIRS_MAX:
         return None
     return MergeableCommand(opcode, pairs if len(pairs) == 1 else sorted(set(pairs)), stride)
@@ -385,7 +385,7 @@ def _check_value(value: str) -> None:
 
 
 def _in_order(keys: list[int] | Sequence[int], answers: list[Answer]) -> list[Answer]:
-    """`answers` stand in the order of rising keys."""
+    """Reorder `answers`, which are sorted by key, to match `keys`."""
     by_key = dict(zip(sorted(set(keys)), answers, strict=True))
     return [by_key[key] for key in keys]
 

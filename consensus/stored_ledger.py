@@ -1,7 +1,8 @@
-"""A ledger without its node: read from a data directory or a saved file, saved to one, and begun anew by a group of one (shell).
+"""Reads, saves and restores a ledger without a running node (shell).
 
-This is for the day on which a majority of the disks is lost. Raft has no answer to that: what the survivor lacks was perhaps answered. So a
-person decides, and everything that was in the survivor's log counts as agreed.
+This is for recovery after a quorum of the disks is lost. Raft cannot recover from that, because the surviving node may
+lack calls that had succeeded. An operator must decide to restore, and every entry in the survivor's log then counts as
+committed.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from quorate.consensus.storage.segments import is_segment
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, decode_snapshot, is_snapshot
 from quorate.consensus.storage.votes import SLOT_NAMES
 
-COPIES_MAX = 10  # of a directory whose node works: files may go while they are copied
+COPIES_MAX = 10  # attempts to copy a directory, because a running node may delete files during the copy
 
 
 class StoredLedger:
@@ -54,7 +55,7 @@ class StoredLedger:
 
     def __init__(self, path: Path, tables: Sequence[Table] = ()) -> None:
         self._ledger = LedgerMachine(tables)
-        self.time_ms = 0  # wall clock of the last command; 0: not known
+        self.time_ms = 0  # wall-clock time of the latest command, or 0 if unknown
         self.cluster, self.node, self.members = "", "", tuple[str, ...]()
         self._last: LogEntry
         self._before: LogEntry
@@ -67,7 +68,7 @@ class StoredLedger:
             raise DataDirectoryError(f"{error.filename or path} cannot be read: {error.strerror}") from None
         except Damaged as damage:
             raise DataDirectoryError(f"{path} is damaged at byte {damage.place}: {damage}") from None
-        except ValueError as error:  # of another version
+        except ValueError as error:  # written by another version
             raise DataDirectoryError(f"{path} cannot be read: {error}") from None
 
     @property
@@ -151,7 +152,7 @@ class StoredLedger:
         )
         try:
             self._write(storage.snapshots, (node,))
-            storage.journal.setCurrentTerm(self._last[2], None)  # the next leader's is higher than all in the log
+            storage.journal.setCurrentTerm(self._last[2], None)  # the next leader's term must exceed all in the log
         finally:
             storage.journal._destroy()
         return moved
@@ -206,7 +207,7 @@ class StoredLedger:
                 storage.journal._destroy()
 
     def _note_times(self, entries: Sequence[LogEntry]) -> None:
-        """Wall clocks may disagree: the latest counts."""
+        """Advance `time_ms` to the latest time in any of the entries, since the proposers' clocks may disagree."""
         for command, _, _ in entries:
             if (data := _entry_bytes(command)) is not None:
                 with contextlib.suppress(ValueError):
@@ -215,7 +216,7 @@ class StoredLedger:
 
 
 def _entry_bytes(command: bytes) -> bytes | None:
-    """What the ledger is given of an entry of the log; None: it is the library's own."""
+    """Return the ledger's part of a log entry, or `None` for one of pysyncobj's own entries."""
     kind = command[:1]
     if kind == REGULAR:
         return command[2:]
@@ -230,7 +231,7 @@ def _move_away(directory: Path) -> Path:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Snapshots first, then the votes, then the segments: so each part reaches as far as the one before needs it."""
+    """Copy the snapshots, then the votes, then the segments, so that each part covers what the earlier ones need."""
     for attempt in range(COPIES_MAX):
         try:
             names = os.listdir(source)

@@ -1,4 +1,4 @@
-"""What the key service says of its ledger, as values."""
+"""The statistics and session views that `KeyService` returns."""
 
 from __future__ import annotations
 
