@@ -1,1 +1,1 @@
-"""What runs in a worker process, and the fork server that starts them."""
+"""The code that runs in worker processes, and the fork server that starts them."""

@@ -1,7 +1,7 @@
-"""A handler called in this process, with its time limit: for tests of programs, and without a worker (shell).
+"""Runs a handler in the current process, with its time limit, for application tests that have no workers.
 
-In the main thread a timer's signal ends it, as in a worker. Where that cannot be (other threads, and Windows) a thread raises the exception
-instead, at the next step of Python: code that waits for the system first comes back from there.
+In the main thread, a timer signal interrupts the handler, as in a worker. In other threads and on Windows, a timer
+thread raises an asynchronous exception instead, which cannot interrupt a blocking system call.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from quorate.executor.worker_process.calls import Calls, HandlerCall, ending, re
 from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.traced_call import traced
 
-LEAST_S = 0.001  # of a timer that was set before: 0 would switch it off
+LEAST_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
 FAILURES = (
     Exception,
     SystemExit,
     TimeLimitExceeded,
     TaskCancelled,
     AlreadyMarked,
-)  # an interrupt of the test itself passes
+)  # KeyboardInterrupt and other interrupts of the test itself propagate
 
 
 def run_here(task: Task) -> Outcome:
-    """One run of a handler that was declared in this process, or of its check, to its end."""
+    """Run a handler that is declared in this process, or its check, and return the outcome."""
     call: HandlerCall | None = None
     try:
         call, context = _begin(task)
@@ -47,7 +47,7 @@ def run_here(task: Task) -> Outcome:
 
 
 async def run_in_loop(task: Task) -> Outcome:
-    """The same for asyncio: a coroutine function is awaited in this loop, any other has a thread, as a handler is called without a loop."""
+    """Like `run_here`, but await a coroutine function in the current loop and run any other handler in a thread."""
     call: HandlerCall | None = None
     try:
         call, context = _begin(task)
@@ -61,7 +61,7 @@ async def run_in_loop(task: Task) -> Outcome:
 
 
 def _begin(task: Task) -> tuple[HandlerCall, Context]:
-    """Raises `UnknownHandler`."""
+    """Return the task's call and context. Raises `UnknownHandler`."""
     lost = max(0, task.attempt - 1 - task.answered)
     context = Context(
         key=task.key,
@@ -88,7 +88,7 @@ def call_here(
     args: Sequence[Any],
     kwargs: Mapping[str, Any],
 ) -> Any:
-    """What `function` returns; a coroutine is run to its end. Raises what it raises, and TimeLimitExceeded."""
+    """Call `function`, running a coroutine to completion. Raises `TimeLimitExceeded` after `limit_s`."""
     if call.is_async:
         return in_new_loop(_limited(call, function, limit_s, args, kwargs))
     with _interrupted_after(limit_s, call.handler):
@@ -102,7 +102,7 @@ async def _limited(
     args: Sequence[Any],
     kwargs: Mapping[str, Any],
 ) -> Any:
-    """Its time over, a coroutine is cancelled, as in a worker."""
+    """Await the handler and cancel it at its time limit, as a worker does."""
     limit = asyncio.timeout(limit_s)
     try:
         async with limit:
@@ -132,7 +132,7 @@ def _interrupted_after(limit_s: float | None, name: str) -> Iterator[None]:
 
 @contextmanager
 def _by_signal(limit_s: float) -> Iterator[None]:
-    """The timer that was set before, as by a limit of the test itself, goes on afterwards."""
+    """Enforce the limit with SIGALRM, and afterward restore any previous timer, such as the test's own timeout."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         raise TimeLimitExceeded
@@ -174,7 +174,7 @@ def _by_thread(limit_s: float) -> Iterator[None]:
 
 
 def raise_in(thread: int, why: type[BaseException] | None) -> None:
-    """Raises `why` in the thread of this number at its next step; None takes back what has not been raised yet."""
+    """Raise `why` asynchronously in the thread with this ident. `None` withdraws a pending exception."""
     ctypes.pythonapi.PyThreadState_SetAsyncExc(
         ctypes.c_ulong(thread), ctypes.py_object(why) if why is not None else None
     )

@@ -1,8 +1,7 @@
-"""One task as a call: which function, with which arguments, and what is told of its value or its failure.
+"""Resolves a task to a function call, and converts the call's return value or exception to a result.
 
-`Calls.find` finds the function once for each (handler, kind) and keeps what every task of it needs. A call that cannot be made (unknown
-name, bytes that are no arguments, arguments that do not fit) is an `InvalidCall`, whose text is written for the person who submitted the
-task.
+`Calls.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name or
+undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from quorate.executor.worker_process.task_context import TaskContext
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
-KNOWN_MAX = 10_000  # kinds are chosen by those who submit
+KNOWN_MAX = 10_000  # bounds the cache, because submitters can choose any kind
 NO_ARGUMENTS = encode_arguments((), {})
-CLASSES_MAX = 16  # named of an error
-FINAL = Fault(is_final=True)  # the call itself cannot be made
-# Frames of these are left out at the beginning of a traceback; asyncio runs the coroutines.
+CLASSES_MAX = 16  # class names reported per error
+FINAL = Fault(is_final=True)  # for a call that cannot be made, so a retry would not help
+# Leading traceback frames from these modules are omitted. asyncio is included because it runs the coroutines.
 _OURS = ("quorate.executor.worker_process.", "asyncio.")
 _NO_KWARGS: Mapping[str, Any] = {}
 
@@ -43,7 +42,7 @@ Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]
 
 
 class InvalidCall(Exception):
-    """This call cannot be made; the text is the task's error."""
+    """The call cannot be made. The message becomes the task's error."""
 
 
 class UnknownHandler(InvalidCall):
@@ -51,11 +50,11 @@ class UnknownHandler(InvalidCall):
 
 
 class LeaseNotHeld(InvalidCall):
-    """The task did not begin, because its lease is not held here."""
+    """The task did not start, because the node does not hold its lease."""
 
 
 class TaskExpired(InvalidCall):
-    """The task did not begin, because it was too late for it."""
+    """The task did not start, because it had expired."""
 
 
 class UnfinishedWork(InvalidCall):
@@ -63,8 +62,11 @@ class UnfinishedWork(InvalidCall):
 
 
 class HandlerCall:
-    """What all tasks of one (handler, kind) share. `is_plain`: it gets nothing but its arguments, and has no time limit. `interrupt`: of a
-    foreign handler, which no exception reaches."""
+    """The state that all tasks with the same handler and kind share.
+
+    `is_plain` means that the handler is synchronous and has no context and no time limit. `interrupt` is set for a
+    foreign handler, in which no Python exception can be raised.
+    """
 
     def __init__(self, registered: RegisteredHandler, handler: str) -> None:
         self.registered = registered
@@ -79,18 +81,18 @@ class HandlerCall:
         self._is_context_apart = _is_apart(registered)
 
     def call_plain(self, encoded: bytes) -> Any:
-        """The short way, for a plain function only."""
+        """Decode the arguments and call the function. This fast path requires `is_plain`."""
         args, kwargs = _decoded(encoded)
         return self.function(*args, **kwargs)
 
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
-        """What the function is called with for this task; raises InvalidCall. A foreign one reads its arguments itself."""
+        """Return the call's arguments, which stay encoded for a foreign handler. Raises `InvalidCall`."""
         if self.interrupt is not None:
             return (split_zones(context.fields[4])[0], context), _NO_KWARGS
         return self.arguments(context.fields[4], context.make)
 
     def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:
-        """Arguments and, if the function wants it, the context; raises InvalidCall."""
+        """Decode the arguments and add the context if the function takes one. Raises `InvalidCall`."""
         args, kwargs = ([], {}) if encoded == NO_ARGUMENTS else _decoded(encoded)
         if self.registered.wants_context:
             if not self._has_context(args, kwargs):
@@ -103,7 +105,7 @@ class HandlerCall:
         return args, kwargs
 
     def _add_context(self, args: list[Any], kwargs: dict[str, Any], context: Context | None) -> None:
-        """Callers leave the context out, wherever it stands: `def f(context, a)` is called with `a` alone."""
+        """Insert the context, which submitters omit: `def f(context, a)` is submitted with only `a`."""
         at = self._context_at
         if at is not None and len(args) >= at:
             args.insert(at, context)
@@ -121,7 +123,7 @@ class HandlerCall:
             return False
 
     def mismatch(self, error: BaseException, encoded: bytes) -> str | None:
-        """The text if `error` only says that the arguments do not fit the function; None if it came from the function itself."""
+        """Return a message if `error` was caused by arguments that do not match the signature, or else `None`."""
         signature = self.registered.signature
         if type(error) is not TypeError or signature is None or _handler_part(error) is not None:
             return None
@@ -148,7 +150,7 @@ def _decoded(encoded: bytes) -> tuple[list[Any], dict[str, Any]]:
 
 
 def _position(registered: RegisteredHandler) -> int | None:
-    """Where among positional arguments the context stands; None: it is given by name."""
+    """Return the position of the `context` parameter, or `None` if it is passed by keyword."""
     if not registered.is_declared or registered.signature is None:
         return None
     for index, parameter in enumerate(registered.signature.parameters.values()):
@@ -158,14 +160,14 @@ def _position(registered: RegisteredHandler) -> int | None:
 
 
 def _is_apart(registered: RegisteredHandler) -> bool:
-    """Of `def f(context, /, **data)` a keyword named context is the caller's own."""
+    """Return whether `context` is positional-only, so that a keyword of that name is an ordinary argument."""
     if not (registered.is_declared and registered.wants_context and registered.signature is not None):
         return False
     return registered.signature.parameters["context"].kind is inspect.Parameter.POSITIONAL_ONLY
 
 
 class Calls:
-    """All functions that this process can call: those of `handlers`, their checks, and submitted ones that were announced."""
+    """Finds the functions that this process can call: `handlers`, their checks, and announced submitted functions."""
 
     def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
         self._handlers = handlers
@@ -174,16 +176,16 @@ class Calls:
         self._found: dict[tuple[str, str], HandlerCall] = {}
 
     def announce(self, functions: Sequence[tuple[str, str, str | None]]) -> None:
-        """Name, module and file of functions that later tasks name."""
+        """Record the name, module and file of each submitted function that later tasks will call."""
         for name, module, file in functions:
             self._functions.announce(name, module, file)
 
     def peek(self, handler: str, kind: str) -> HandlerCall | None:
-        """None: it was not called before, and something may have to be imported for it."""
+        """Return the cached call, or `None` if `find` is needed and may import a module."""
         return self._found.get((handler, kind))
 
     def find(self, handler: str, kind: str) -> HandlerCall:
-        """Raises InvalidCall when there is no such function here. The first call of a submitted function imports its module."""
+        """Return the call, or raise `InvalidCall`. The first lookup of a submitted function imports its module."""
         found = self._found.get((handler, kind))
         if found is None:
             found = HandlerCall(self._registered(handler), handler)
@@ -210,15 +212,16 @@ class Calls:
 
 
 def result_bytes(name: str, value: object) -> bytes | None:
-    """Return the encoded result, or None for None. A value that cannot be encoded is not a failure, as the handler has had its effect.
+    """Encode a handler's return value, or return `None` for `None`.
 
-    Raises `UnfinishedWork` if the value shows that the effect is still to come.
+    A value that cannot be encoded does not fail the task, because the handler has had its effect. Raises
+    `UnfinishedWork` if the value shows that the effect has not happened yet.
     """
     if value is None:
         return None
     try:
         return encode_value(value)
-    except Exception as error:  # its own code is asked, too
+    except Exception as error:  # encoding can run the value's own code
         require_finished(name, value)
         why = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
         return encode_lost(clean(f"the return value of {name!r} cannot be sent: {why}"))
@@ -235,7 +238,10 @@ def require_finished(name: str, value: object) -> None:
 def ending(
     name: str, call: HandlerCall | None, error: BaseException, encoded: bytes, why: Interrupt | None
 ) -> tuple[Status, str, str | None, Fault | None]:
-    """Status, error, traceback and fault of a task of handler `name` that ended with `error`; `why`: it had been interrupted with this."""
+    """Return the status, message, traceback and fault of a task that raised `error`.
+
+    `why` is the interrupt that the task received, if any.
+    """
     match error:
         case LeaseNotHeld():
             return Status.RETURNED, str(error), None, None
@@ -247,7 +253,7 @@ def ending(
             return Status.FAILED, _error_text(str(error)), None, FINAL
     mismatch = call.mismatch(error, encoded) if call is not None else None
     if mismatch is not None:
-        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))  # another version of the handler may take it
+        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))  # another version may accept them
     if why is TimeLimitExceeded:
         limit_s = call.timeout_s if call is not None else None
         text = f"handler {name!r} ran longer than its timeout_s of {limit_s}"
@@ -258,7 +264,7 @@ def ending(
 
 
 def _fault(error: BaseException) -> Fault:
-    """A class may say anything of itself: what cannot be named or sent is left out."""
+    """Describe the error for the retry policy, or return an empty `Fault` if inspecting it raises."""
     if isinstance(error, ForeignError):
         classes = tuple(map(clean, error.classes[:CLASSES_MAX]))
         return Fault(classes, error.after_s, error.is_final)
@@ -272,7 +278,7 @@ def _fault(error: BaseException) -> Fault:
 
 
 def clean(text: str) -> str:
-    """Text that can surely be encoded."""
+    """Replace characters that cannot be encoded as UTF-8."""
     return text.encode("utf-8", "replace").decode()
 
 
@@ -289,7 +295,7 @@ def _message(error: BaseException) -> str:
 
 
 def _trace(error: BaseException) -> str | None:
-    """Without the frames of the worker at its beginning."""
+    """Format the traceback without the worker's leading frames."""
     if isinstance(error, ForeignError):
         return None if error.trace is None else clean(error.trace[-TRACEBACK_CHARS_MAX:])
     try:
@@ -300,7 +306,7 @@ def _trace(error: BaseException) -> str | None:
 
 
 def _handler_part(error: BaseException) -> TracebackType | None:
-    """The traceback from the first frame that is neither ours nor asyncio's; None if there is none."""
+    """Return the traceback from the first frame outside the worker and asyncio, or `None` if there is none."""
     trace = error.__traceback__
     while trace is not None and str(trace.tb_frame.f_globals.get("__name__", "")).startswith(_OURS):
         trace = trace.tb_next

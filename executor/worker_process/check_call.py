@@ -1,7 +1,6 @@
-"""A check as a worker calls it: like a handler of its own, with the task's arguments and context, that returns answer and reason.
+"""Wraps a check as a handler that takes the task's arguments and context, and returns the answer and reason.
 
-An interrupt (its time is over, the question is withdrawn) passes through, as in any handler. Whatever else comes out of a check is an
-answer.
+Timeouts and cancellations propagate, as in any handler. Every other return value or exception becomes an answer.
 """
 
 from __future__ import annotations
@@ -15,18 +14,18 @@ from quorate.executor.handlers.registry import RegisteredHandler
 
 
 def check_as_handler(registered: RegisteredHandler) -> RegisteredHandler | None:
-    """The check of this handler; None: it has none."""
+    """Return the handler's check as a separate handler, or `None` if it has no check."""
     declaration, check, foreign = registered.declaration.check_handler(), registered.check, registered.foreign
     if declaration is not None and foreign is not None and foreign.check is not None:
         return replace(registered, declaration=declaration, function=foreign.check)
     if declaration is None or check is None:
         return None
-    from quorate.executor.checks.ask_check import ask, ask_async  # the declaration of the check has loaded it
+    from quorate.executor.checks.ask_check import ask, ask_async  # already loaded when the check was declared
 
     name = registered.declaration.name
 
     def run(*args: Any, context: Context, **kwargs: Any) -> tuple[str, str]:
-        context.handler = name  # the task's own, not that of the check
+        context.handler = name  # the name of the task's handler, not of its check
         answer, why = ask(check, context, args, kwargs)
         return answer.value, why
 

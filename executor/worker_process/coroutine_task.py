@@ -1,4 +1,4 @@
-"""One task in the event loop, from its begin to its result."""
+"""Runs one task in a worker's event loop and reports its result."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from quorate.executor.worker_process.traced_call import traced
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoopServices:
-    """What all tasks of one loop share. `on_end`: called when a handler has ended; `on_time_over`: when its time limit has passed."""
+    """The shared state of a loop. `on_end` is called when a handler ends, and `on_time_over` at its timeout."""
 
     services: Services
     inbox: TaskInbox
@@ -33,8 +33,13 @@ class LoopServices:
 
 @dataclass(slots=True, eq=False)
 class CoroutineTask:
-    """`row`: in the slot table. `interrupted`: what it was interrupted with; once, by cancelling its asyncio task. `begun`: how many tasks
-    had begun when this one ran alone, else 0."""
+    """A task that runs in the event loop.
+
+    Attributes:
+        row: The task's row in the slot table.
+        begun: The value of `TaskInbox.begun` if the task started while no other was running, and otherwise 0.
+        interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
+    """
 
     _loop: LoopServices
     number: int
@@ -51,27 +56,27 @@ class CoroutineTask:
     _steps: MeasuredSteps | None = None
     _sample: Sample | None = None
     _timer: asyncio.TimerHandle | None = None
-    _is_inside: bool = False  # the handler's own code can be cancelled now
+    _is_inside: bool = False  # whether the handler is running and can be cancelled
 
     def __post_init__(self) -> None:
         self.capture = self._loop.services.output.capture()
         self.capture.task = self.fields
 
     def interrupt(self, why: Interrupt) -> None:
-        """Cancels the handler; one that has not begun yet finds `interrupted` when it does."""
+        """Cancel the handler. If it has not started yet, `_begin` sees `interrupted` and does not start it."""
         self.interrupted = why
         if self._is_inside and self.asyncio_task is not None:
             self.asyncio_task.cancel()
 
     async def run(self) -> None:
-        """Nothing that a handler raises gets out."""
+        """Run the handler, and record its return value or any exception that it raises."""
         services = self._loop.services
         services.output.enter(self.capture)
         try:
             self._value = await self._begin()
         except BaseException as error:
             self._error = error
-        # Its handler has ended: a death from here on is not its fault.
+        # The handler has ended, so a later crash of the process is not attributed to this task.
         services.table.starts[self.row] = 0.0
         services.leases.leave(self.row)
         self._is_inside = False
@@ -84,7 +89,7 @@ class CoroutineTask:
         self._loop.on_end(self)
 
     def _begin(self) -> Steps:
-        """The handler's coroutine, about to begin."""
+        """Create the handler's coroutine and start its timer."""
         services = self._loop.services
         _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
         self.call = call = services.find_call(self.row, name, kind)
@@ -107,7 +112,7 @@ class CoroutineTask:
         return self._steps
 
     def _make_context(self) -> Context:
-        """Only if the handler wants it: it refers to this object and is kept in it, so the garbage collector has to free both."""
+        """Create the context on demand, because it forms a reference cycle that only the garbage collector frees."""
         reports = self._loop.services.side.reports
         self._context = TaskContext(self.number, self.fields, reports, lambda: self.interrupted is not None)
         return self._context.make()

@@ -1,10 +1,11 @@
-"""Closes Django's database connections around each task, as Django does around each request (shell).
+"""Closes Django's database connections around each task, as Django does around each request.
 
-Otherwise a connection that the database has ended fails every later task of its worker, and idle workers use up the database's
-connection slots. Django is never imported here: nothing happens until the application has imported `django.db`.
+Otherwise a connection that the database has closed fails every later task of its worker, and idle workers use up the
+database's connection slots. Django is never imported here: nothing happens until the application imports `django.db`.
 
-A connection belongs to one thread. A plain handler uses that of its own thread. All `sync_to_async` calls of a process, including the async
-ORM methods, run in one shared thread, whose connection stays open while any async task is running unless it is broken.
+A connection belongs to one thread, and a plain handler uses its own thread's connection. All `sync_to_async` calls of a
+process, including the async ORM methods, run in one shared thread. That thread's connection stays open while any async
+task is running, unless it is broken.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _queued: dict[bool, Future[None]] = {}  # the latest job of each kind for the sh
 
 
 def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Callable[..., Any]:
-    """Return a function that calls `function` and then closes connections, or `function` itself if Django is not installed."""
+    """Wrap `function` to close connections after each call, or return it unchanged if Django is not installed."""
     if not _is_installed():
         return function
     modules = sys.modules
@@ -70,7 +71,7 @@ def _close(*, only_broken: bool) -> None:
             with suppress(Exception):
                 if connection.connection is not None and not (only_broken and _is_sound(connection)):
                     connection.close()
-            if connection.in_atomic_block and not only_broken:  # an interrupted task never left it: start afresh
+            if connection.in_atomic_block and not only_broken:  # an interrupted task left a transaction open
                 del connections[connection.alias]
 
 
@@ -79,7 +80,7 @@ def _is_sound(connection: Any) -> bool:
 
 
 def _close_in_shared_thread() -> None:
-    """Queue the closing without waiting for it. The thread works in order, so it is done before any later query."""
+    """Queue the closing without waiting. The thread runs jobs in order, so it precedes any later query."""
     thread = getattr(getattr(sys.modules.get("asgiref.sync"), "SyncToAsync", None), "single_thread_executor", None)
     if thread is None or not getattr(thread, "_threads", True):  # it has never run anything
         return

@@ -1,6 +1,6 @@
-"""Tells the user's functions under `@on_failure` what failed, in a thread of its own (shell).
+"""Calls the `@on_failure` hooks on a separate thread, so that no task waits for an error tracker.
 
-Error trackers send over the network: no task waits for that. What cannot be told within the bound is counted, and said.
+The queue is bounded. Reports that do not fit are dropped, and their number is printed.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.output import Output
 
 WAITING_MAX = 100
-LAST_S = 2.0  # for those that wait when the process ends
+LAST_S = 2.0  # time to deliver queued reports when the process exits
 
 
 class FailureReports:
-    """`untold`: how many found no room since that was said last. Any thread may tell."""
+    """A queue of failures that any thread can add to. `untold` counts those dropped since the last warning."""
 
     def __init__(self, output: Output) -> None:
         self._output = output
@@ -41,7 +41,7 @@ class FailureReports:
         self.untold = 0
 
     def run_failed(self, task: Sequence[Any], error: BaseException, status: Status, fault: Fault | None) -> None:
-        """`task`: its fields, as they came. A run that was cancelled, or that may not count against the task, is no failure."""
+        """Report a failed or timed-out run, except for `RetryLater` and signature mismatches."""
         is_free = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
         if status in (Status.FAILED, Status.TIMED_OUT) and not is_free:
             _, key, attempt, name, *_ = task
@@ -62,7 +62,7 @@ class FailureReports:
                 self._thread.start()
 
     def finish(self) -> None:
-        """Waits for what is left, but not for ever."""
+        """Wait up to `LAST_S` for the queued reports to be delivered."""
         deadline = time.monotonic() + LAST_S
         while self._waiting.unfinished_tasks and time.monotonic() < deadline:
             time.sleep(0.01)
@@ -80,10 +80,10 @@ class FailureReports:
                 context.run(self._call, hook, failure)
             close_connections()
             self._waiting.task_done()
-            del failure, context  # with all that the run had in its frames
+            del failure, context  # release the failed run's frames
 
     def _call(self, hook: Callable[[Failure], Any], failure: Failure) -> None:
-        capture = self._output.capture()  # what it prints is not the next task's
+        capture = self._output.capture()  # keeps the hook's output out of the next task's
         capture.task = (0, failure.key, failure.attempt, failure.handler)
         self._output.enter(capture)
         try:

@@ -1,6 +1,7 @@
-"""A handler may fork. The copy must never act for the worker: it cannot reach the node, and ends when the handler returns in it.
+"""Keeps a process that a handler forks from acting as the worker.
 
-Until then it behaves like any program: signals have their usual meaning again, and what it prints is not kept with the task.
+The child, called a *copy*, has no connection to the node and exits when the handler returns in it. Until then it
+behaves like an ordinary program: signals have their default effects, and its output is not captured with the task.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import NoReturn
 
 
 class ForkGuard:
-    """`is_copy`: this is not the process that the node started. `on_copy`: called in a copy, at once."""
+    """Detects forks. In a child, `is_copy` is set and the `on_copy` callbacks run immediately after the fork."""
 
     def __init__(self, sockets: Sequence[socket.socket], on_copy: Callable[[], None]) -> None:
         self.is_copy = False
@@ -22,7 +23,7 @@ class ForkGuard:
         os.register_at_fork(after_in_child=self._become_copy)
 
     def leave(self) -> NoReturn:
-        """The handler returned in a copy."""
+        """Exit the child process after the handler has returned in it."""
         os._exit(0)
 
     def _become_copy(self) -> None:

@@ -1,16 +1,17 @@
-"""One clean process that does nothing but fork worker processes (shell).
+"""A single-threaded helper process that forks the node's worker processes.
 
     python -P -m quorate.executor.worker_process.fork_server SOCKET_FD [PYTHONPATH]
 
-The node has threads, so it must never fork; a fresh interpreter for each worker costs 50 to 100 ms. The fork server has one thread, has
-imported what every worker needs and no handler, and forks one in a millisecond. It tells the node how each of its children ended. Workers
-do not depend on it: the node starts another when it dies. When the node is gone, it gives its children a moment to end by themselves and
-kills the rest. Each worker leads a process group, which ends with it: processes that handlers have started do not outlive it, unless they
-were given a session of their own. It also kills a worker in which something outlives its lease: workers do that themselves, but one that
-holds the interpreter in C code cannot, and the node may be stopped.
+The node has threads, so it must not fork, and a fresh interpreter takes 50 to 100 ms to start. The fork server has
+already imported the worker's modules, but no handlers, and forks a worker in a millisecond. It reports each child's
+exit status to the node. Workers do not depend on it, and the node starts a new one if it dies.
 
-It may be given the node's last will, a command for the time after. Then it makes sure of two things, by the kernel's word and not by time,
-that no worker is left and that the node's process is gone, and becomes that command. If it cannot be sure, it does not.
+Each worker leads a process group that is killed when the worker exits, so a handler's subprocesses do not outlive it
+unless they have their own session. The fork server also kills a worker whose task outlives its lease. Workers normally
+exit by themselves in that case, but cannot while C code holds the GIL, and the node may be suspended.
+
+When the node is gone, the fork server gives the workers a moment to exit and kills the rest. It then executes the
+node's *last will*, an optional command, but only if the kernel confirms that all workers and the node have exited.
 """
 
 from __future__ import annotations
@@ -37,13 +38,13 @@ from quorate.executor.linux_calls import ProcessEnds
 from quorate.executor.worker_process.main import main as run_worker
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
-LOOK_S = 0.25  # at the leases; far below the margin
-GONE_S = 10.0  # for killed workers, and for the node that has let go of its sockets
+LOOK_S = 0.25  # interval between lease checks; far below `LEASE_MARGIN_S`
+GONE_S = 10.0  # time to wait for the exit of killed workers, and of a node that has closed its sockets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Child:
-    """`number`: of the runner. `table`: its memory that the node shares."""
+    """A worker process. `number` is its runner's number, and `table` is the memory that it shares with the node."""
 
     number: int
     pidfd: int
@@ -55,7 +56,7 @@ class Child:
 
 
 class ForkServer:
-    """`run`: what a child does with its spec; it ends with the exit code that this returns."""
+    """Forks workers on request. Each child calls `run` with its spec, and exits with the returned status."""
 
     def __init__(self, connection: socket.socket, run: Callable[[WorkerSpec], int]) -> None:
         self._connection, self._run = connection, run
@@ -64,13 +65,13 @@ class ForkServer:
         self._children: dict[int, Child] = {}  # by pid
         self._pids: dict[int, int] = {}  # by pidfd
         self._last_will: list[str] = []
-        # The kernel tells the node's end: processes that the node forked may hold copies of its sockets.
+        # Watch the node's process itself, because processes that the node forked may keep its sockets open.
         self._ends = ProcessEnds()
         self._node_fd = self._ends.descriptor(os.getppid())
         self._poll.register(self._node_fd, select.POLLIN)
 
     def serve(self) -> None:
-        """Until the node is gone."""
+        """Handle requests and report exits until the node is gone."""
         while True:
             for fd, _ in self._poll.poll(LOOK_S * 1000):
                 if fd == self._node_fd:
@@ -83,13 +84,13 @@ class ForkServer:
             self._ends.look()
 
     def end_orphans(self) -> bool:
-        """True: none is left."""
+        """Wait briefly for the workers to exit, kill the rest, and return whether all are gone."""
         self._poll.unregister(self._node_fd)
         self._poll.unregister(self._connection.fileno())
         self._connection.close()
         self._await_ends(ORPHAN_GRACE_S)
         for pid in self._children:
-            os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid is still its own
+            os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
         self._await_ends(GONE_S)
         return not self._children
 
@@ -101,7 +102,7 @@ class ForkServer:
             self._ends.look()
 
     def execute_last_will(self) -> None:
-        """Does not return, if there is one and the node's process is gone."""
+        """Replace this process with the last will, if there is one and the node exits within `GONE_S`."""
         if not self._last_will:
             return
         node = select.poll()
@@ -119,7 +120,7 @@ class ForkServer:
         for pid, child in self._children.items():
             if child.table.outlives(now):
                 child.table.note_outlived()
-                os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid is still its own
+                os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
 
     def _obey(self) -> bool:
         received = receive(self._connection)
@@ -128,7 +129,7 @@ class ForkServer:
         request, fds = received
         match request:
             case ["will", [*will], int(node)]:
-                # A process that is no child of the node is not told when the node ends.
+                # Only a child of the node can detect its exit, because `_node_fd` watches the parent.
                 self._last_will = [str(part) for part in will] if os.getppid() == node else []
                 return True
         try:
@@ -139,7 +140,7 @@ class ForkServer:
             number = request[1] if isinstance(request, list) and len(request) > 1 else 0
             send(self._connection, ["failed", number, str(error)])
         else:
-            with contextlib.suppress(OSError):  # each side does it, so that it is done before either goes on
+            with contextlib.suppress(OSError):  # both parent and child do this, to avoid a race
                 os.setpgid(pid, pid)
             if pid == 0:
                 table.close()
@@ -164,12 +165,12 @@ class ForkServer:
         child.close()
         with contextlib.suppress(
             ProcessLookupError
-        ):  # what its handlers started, in whatever depth; its pid is still its own
+        ):  # kill the subprocesses of its handlers; it is not reaped yet, so the pid cannot have been reused
             os.killpg(pid, signal.SIGKILL)
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
     def _become(self, spec: WorkerSpec) -> NoReturn:
-        """The child: becomes the worker, and never returns."""
+        """Run the worker in the forked child, and exit."""
         code = 1
         try:
             self._connection.close()
@@ -189,18 +190,19 @@ class ForkServer:
 
 
 def main(arguments: list[str]) -> int:
-    del os.environ["PYTHONPATH"]  # it led here to the node's modules; children get what the node was given
+    del os.environ["PYTHONPATH"]  # it pointed to the node's modules; workers get the node's original value
     if len(arguments) > 1:
         os.environ["PYTHONPATH"] = arguments[1]
-    for number in (signal.SIGINT, signal.SIGTERM):  # sent to the whole group; the node ends the workers
+    for number in (signal.SIGINT, signal.SIGTERM):  # sent to the whole group, but the node stops the workers itself
         signal.signal(number, signal.SIG_IGN)
-    # The thread that started this program may be kept to one core; all that the node's main thread may use are for its workers.
+    # The thread that started this process may be pinned to one core. Workers get the affinity of the node's main
+    # thread.
     with contextlib.suppress(OSError):
         os.sched_setaffinity(0, os.sched_getaffinity(os.getppid()))
     server = ForkServer(socket.socket(fileno=int(arguments[0])), run_worker)
     gc.collect()
-    gc.freeze()  # shared pages stay shared
-    with contextlib.suppress(ConnectionError):  # the node died: its orphans still have to end
+    gc.freeze()  # keeps the garbage collector from copying shared pages
+    with contextlib.suppress(ConnectionError):  # the node died, but its workers must still be stopped
         server.serve()
     if server.end_orphans():
         server.execute_last_will()

@@ -1,8 +1,8 @@
-"""Finishes the work that a handler returns instead of doing: a coroutine, a generator, a future.
+"""Finishes the work that a handler returns instead of doing: a coroutine, a generator or a future.
 
-A plain decorator around an `async def`, a forgotten `await` and a `yield` all make a function return before its body has run. Such a
-return value is run to its end as part of the task, within the task's time limit. Lazy work that cannot be run, such as a list of
-coroutines, fails the task. Neither is ever reported as done without having run.
+A plain decorator around an `async def`, a forgotten `await` and a `yield` all make a function return before its body
+has run. Such a return value is run to completion as part of the task, within the task's time limit. Lazy work that
+cannot be run, such as a list of coroutines, fails the task. Neither is ever reported as done without having run.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _thread = threading.local()
 
 
 def await_with(wait_for: Callable[[Awaitable[Any]], Any]) -> None:
-    """Make this thread run the awaitables that plain handlers return with `wait_for`, instead of in a new event loop."""
+    """Make this thread run the awaitables that plain handlers return with `wait_for`, not in a new event loop."""
     _thread.wait_for = wait_for
 
 

@@ -1,10 +1,11 @@
-"""A task with a lease runs in this process only while the node holds that lease. If it runs longer, the whole process is ended (shell).
+"""Ends the worker process if a task runs past the end of its lease.
 
-The node writes the lease and the time of its end into the shared table, again and again. A node that is stopped or cut off writes no more,
-so the time passes and the process ends before another node may take the task over. The watch is a thread of its own that waits for nothing
-but its clock, as the side thread may be stuck in a socket that the stopped node does not read. It starts with the first task that has a
-lease, so a process without any pays nothing. A handler that holds the interpreter in C code holds this thread too: then the fork server
-ends the process.
+The node keeps renewing the lease's expiry time in the shared slot table. If the node is suspended or partitioned, the
+renewals stop, and the process exits before another node can take the task over.
+
+The watch has its own thread, because the side thread may be blocked on a socket that a suspended node does not read.
+The thread starts with the first task that has a lease. If C code holds the GIL and blocks this thread too, the fork
+server kills the process.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ import time
 from quorate.executor.ipc.slot_table import SlotTable
 from quorate.executor.worker_process.calls import LeaseNotHeld
 
-LOOK_S = 0.2  # far below the margin
+LOOK_S = 0.2  # interval between lease checks; far below `LEASE_MARGIN_S`
 OUTLIVED_EXIT_CODE = 72
 
 
 class LeaseWatch:
-    """Any thread may enter a row, and leaves it when the handler has ended."""
+    """Watches the leases of running tasks. Any thread can call `enter` before a handler and `leave` after it."""
 
     def __init__(self, table: SlotTable) -> None:
         self._table = table
@@ -29,18 +30,18 @@ class LeaseWatch:
         self._is_watching = False
 
     def enter(self, row: int, lease: int) -> None:
-        """Last of all before the handler of a task of this lease begins; raises LeaseNotHeld when it must not."""
+        """Register the task's lease immediately before its handler starts, or raise `LeaseNotHeld`."""
         if not self._is_watching:
             self._start()
         if self._table.holds(lease, time.monotonic()):
-            self._table.leases[row] = lease  # from here on the watch sees it, so look again after it
+            self._table.leases[row] = lease  # the watch sees the task only from here on, so check again
             if self._table.holds(lease, time.monotonic()):
                 return
             self._table.leases[row] = 0
         raise LeaseNotHeld(f"the task did not start, because its lease {lease} had expired or was no longer held")
 
     def leave(self, row: int) -> None:
-        """Nothing of the task runs in this row any more."""
+        """Unregister the lease after the handler in this row has ended."""
         self._table.leases[row] = 0
 
     def _start(self) -> None:

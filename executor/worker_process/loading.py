@@ -1,4 +1,4 @@
-"""Loading a source of handlers, in a runner only: one function for each kind."""
+"""Loads the handlers of a source into a worker process."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from quorate.executor.handlers.source import PATH, Kind, Source
 
 
 def load(source: Source) -> Mapping[str, RegisteredHandler]:
-    """Its handlers by name. Raises HandlerLoadError that says what of it cannot be loaded, and why.
+    """Return the source's handlers by name. Raises `HandlerLoadError`.
 
-    A kind that needs libraries of its own has its loader in a module of its own, imported in its case.
+    Each loader that needs extra libraries is imported only for its kind of source.
     """
     match source.kind:
         case Kind.PYTHON:
@@ -43,9 +43,9 @@ def load(source: Source) -> Mapping[str, RegisteredHandler]:
 
 
 def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
-    """Imports the modules and returns what they declared; without modules nothing needs to be declared.
+    """Import the modules and return their handlers. Only a source without modules may have no handlers.
 
-    Raises HandlerLoadError that names the module or the check and the reason, also when a module ends with SystemExit.
+    Raises `HandlerLoadError` if a module, hook or check cannot be loaded, even if it raises `SystemExit`.
     """
     sys.path[:0] = [value for option, value in source.options if option == PATH]
     for module in source.parts:
@@ -64,7 +64,7 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
             f"no handler is declared in {', '.join(source.parts)}; decorate a function with @handler"
         )
     try:
-        declared = dict(found)  # a copy, as the module of a check may declare more
+        declared = dict(found)  # a copy, because importing a check may declare more handlers
     except HandlerError as error:
         raise HandlerLoadError(str(error)) from None
     for name, one in declared.items():
@@ -74,7 +74,7 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
 
 
 def reason(error: BaseException) -> str:
-    """Type, message and place of an error in code that is not ours."""
+    """Return the type, message and location of an exception in user code."""
     frames = traceback.extract_tb(error.__traceback__)
     where = f" (at {frames[-1].filename}:{frames[-1].lineno})" if frames else ""
     return f"{type(error).__name__}: {error}{where}"

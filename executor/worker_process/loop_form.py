@@ -1,8 +1,8 @@
-"""The LOOP form: `async def` handlers, many at once in one event loop, which is the main thread.
+"""The `LOOP` form of a worker: runs `async def` handlers concurrently in an event loop on the main thread.
 
-The side thread hands its requests into the loop, and watches whether it turns at all. When it has not for five seconds, the stacks go to
-the real stderr, and the heartbeat names the task that holds the loop, for the node to end this process. A coroutine that is interrupted
-and does not stop within five seconds is abandoned, as in the threads form.
+The side thread passes its requests into the loop and watches that the loop is responsive. If the loop is blocked for
+five seconds, the stacks are dumped to the real stderr, and the heartbeat names the blocking task so that the node kills
+the process. A coroutine that does not stop within five seconds of an interrupt is abandoned, as in the `THREADS` form.
 """
 
 from __future__ import annotations
@@ -28,11 +28,14 @@ from quorate.executor.worker_process.thread_clocks import ThreadClocks
 
 LOOK_S = 0.5
 STUCK_S = 5.0
-NO_TASK_EXIT_CODE = 71  # the loop is held, and by no task
+NO_TASK_EXIT_CODE = 71  # the loop is blocked, but not by a running task
 
 
 class LoopForm:
-    """Everything but `recall` to `look` happens in the loop. `stuck`: number of the task that holds it, 0 for none."""
+    """Runs tasks in an event loop. `stuck` is the number of the task that blocks the loop, or 0.
+
+    The side thread calls `recall`, `cancel`, `resize` and `look`. Everything else runs on the loop's thread.
+    """
 
     looks_every_s = LOOK_S
 
@@ -54,21 +57,21 @@ class LoopForm:
         self._is_closing = False
         self._over: asyncio.Future[None] = self._loop.create_future()
         self._turns = 0
-        self._seen = (0, 0)  # turns at the last look, looks since they changed
+        self._seen = (0, 0)  # `_turns` at the last look, and the number of looks since it changed
 
     @property
     def abandoned(self) -> int:
         return len(self._abandoned)
 
     def serve(self) -> None:
-        """Until no more tasks can come, and all that came have ended."""
+        """Run tasks until the input is closed and all received tasks have ended."""
         self._loop.add_reader(self._services.data, self._receive)
         self._turn()
         self._loop.run_until_complete(self._over)
         self._results.flush_last()
 
     def wait_for(self, awaitable: Any) -> object:
-        """Runs what a hook returned to its end, in the loop of the handlers."""
+        """Run a hook's awaitable to completion in the handlers' loop."""
 
         async def run() -> object:
             return await awaitable
@@ -91,7 +94,7 @@ class LoopForm:
         self._loop.call_soon_threadsafe(self._begin_more)
 
     def look(self, now_s: float) -> None:
-        """Counts looks, not seconds: a process that was stopped for a while is not stuck."""
+        """Detect a blocked loop. Counting calls, not seconds, keeps a suspended process from appearing stuck."""
         turns, looks = self._seen
         looks = looks + 1 if turns == self._turns else 0
         self._seen = (self._turns, looks)
@@ -147,7 +150,7 @@ class LoopForm:
         self._flush_soon()
 
     def _flush_soon(self) -> None:
-        """One frame for all that ended in this turn of the loop, and then others in their places."""
+        """Schedule one flush for all tasks that end in this loop iteration. The flush also starts waiting tasks."""
         if not self._flush_is_due:
             self._flush_is_due = True
             self._loop.call_soon(self._flush)

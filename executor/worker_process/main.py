@@ -1,8 +1,8 @@
-"""A fresh process becomes a worker of one of the three forms and serves until the node lets it go.
+"""The entry point of a worker process, which the fork server calls after forking.
 
-The fork server calls `main` after its fork. First come signals, streams and the side thread, so that the process survives whatever the
-user's modules do at import; then their handlers and start hooks; then the hello. At the end, tasks that have begun finish and are told,
-stop hooks run, and the process ends.
+Signals, streams and the side thread are set up first, so that the process survives whatever user modules do on import.
+The worker then loads its handlers, runs the start hooks and sends its hello. At shutdown, started tasks finish and are
+reported, and then the stop hooks run.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ from quorate.executor.worker_process.task_lines import TaskLines
 from quorate.executor.worker_process.task_log import TaskLog
 from quorate.executor.worker_process.threads_form import ThreadsForm
 
-REFUSED_S = 1.0  # for the last message of a process that cannot serve
+REFUSED_S = 1.0  # time to send the error message if the handlers cannot be loaded
 
 
 def main(spec: WorkerSpec) -> int:
-    """Serves until the end; returns the exit code."""
+    """Run the worker until the node releases it, and return the exit status."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _stay)
-    faulthandler.enable()  # if C code brings the process down, the stacks go to the real stderr
+    faulthandler.enable()  # if C code crashes the process, the stacks go to the real stderr
     data, control = socket.socket(fileno=spec.data_fd), socket.socket(fileno=spec.control_fd)
     for each in (data, control):
         each.set_inheritable(False)
@@ -86,7 +86,7 @@ def main(spec: WorkerSpec) -> int:
         return 1
     declared = [each.declaration.to_fields() for each in handlers.values()]
     side.attach(form, services.drain, ["hello", PROTOCOL, spec.form.value, declared])
-    # The node is gone: the side thread ends the process, if we do not first.
+    # An `OSError` means that the node is gone. The side thread may end the process at any time from then on.
     with contextlib.suppress(OSError):
         form.serve()
     failures.finish()
@@ -127,5 +127,7 @@ def _run_stop_hooks(wait_for: Callable[[Any], object]) -> None:
 
 
 def _stay(number: int, frame: FrameType | None) -> None:
-    """A signal to the whole group must not end a worker before the node's grace is over. The handler does nothing instead of ignoring the
-    signal, as programs that are started here would inherit an ignored one."""
+    """Do nothing, so that a signal to the whole group does not end the worker during the node's grace period.
+
+    `SIG_IGN` is not used because subprocesses would inherit it.
+    """

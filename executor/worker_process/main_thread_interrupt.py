@@ -1,9 +1,11 @@
-"""Interrupting the task of the main thread: by a timer when its time is over, by a signal when it is cancelled.
+"""Interrupts the task on the main thread: with a timer at its timeout, or with a signal when it is cancelled.
 
-Python runs signal handlers in the main thread, between two of its steps or within a system call that they interrupt. So they see which task
-is running, and a signal that comes late interrupts no other task than the one that it names. A task is interrupted once at most; if it
-swallows the exception, the node kills the process. A coroutine is first cancelled in its loop, and interrupted if it does not come back
-within half a second. A foreign handler, in which no exception can be raised, is interrupted in its own way, by the side thread.
+Python runs signal handlers on the main thread, between bytecodes or in an interrupted system call. They can therefore
+see which task is running, so a late signal never interrupts another task. A task is interrupted at most once; if it
+swallows the exception, the node kills the process.
+
+A coroutine is first cancelled, and the exception is raised only if it is still running half a second later. A foreign
+handler cannot receive exceptions, so the side thread calls its own interrupt function.
 """
 
 from __future__ import annotations
@@ -23,12 +25,17 @@ from quorate.executor.worker_process.calls import Interrupt
 
 COROUTINE_GRACE_S = 0.5
 INTERRUPTS = (TimeLimitExceeded, TaskCancelled)
-INTERRUPTED = (*INTERRUPTS, ForeignError)  # a task that was interrupted ends with one of these
+INTERRUPTED = (*INTERRUPTS, ForeignError)  # an interrupted task ends with one of these
 
 
 class MainThreadInterrupt:
-    """`running`: number of the task that may be interrupted now, 0 for none; only the main thread writes it. `interrupted`: number of the
-    last task that was interrupted; `why`: what was raised in it."""
+    """The interrupt state of the main thread.
+
+    Attributes:
+        running: The number of the task that can be interrupted now, or 0. Only the main thread writes it.
+        interrupted: The number of the last task that was interrupted.
+        why: The exception with which that task was interrupted.
+    """
 
     def __init__(self) -> None:
         self.running = 0
@@ -45,7 +52,7 @@ class MainThreadInterrupt:
         signal.signal(signal.SIGUSR1, self._on_cancel)
 
     def cancel(self, number: int) -> None:
-        """For the side thread, while no other task can begin: interrupts the task of this number if it runs."""
+        """Interrupt the task if it is running. The side thread calls this while no other task can start."""
         if self.running != number:
             return
         if self._foreign is not None:
@@ -56,11 +63,11 @@ class MainThreadInterrupt:
 
     @property
     def is_watched(self) -> bool:
-        """`look` is to be called often."""
+        """Whether a foreign handler has a deadline, so that `look` must be called frequently."""
         return self._foreign is not None and self._deadline_s < math.inf
 
     def look(self, now_s: float) -> None:
-        """For the side thread, while no other task can begin: interrupts a foreign handler whose time is over."""
+        """Interrupt a foreign handler at its timeout. The side thread calls this while no other task can start."""
         if self.is_watched and now_s >= self._deadline_s and self.running == self._limited:
             self._interrupt_foreign(TimeLimitExceeded)
 
@@ -70,8 +77,10 @@ class MainThreadInterrupt:
             self._foreign(self._main)
 
     def limit(self, timeout_s: float | None, foreign: Callable[[int], None] | None = None) -> None:
-        """The running task's time, None for no limit. One timer serves a row of brief tasks: it is set again only when it rang.
-        `foreign`: interrupts a foreign handler."""
+        """Set or clear the running task's timeout. `foreign` is the interrupt function of a foreign handler.
+
+        Consecutive short tasks share one timer, which is set again only after it fires or for an earlier deadline.
+        """
         self._limited, self._foreign = self.running, foreign
         if foreign is not None:
             self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
@@ -91,11 +100,11 @@ class MainThreadInterrupt:
         signal.setitimer(signal.ITIMER_REAL, after_s)
 
     def attach(self, coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None) -> None:
-        """The running task is this coroutine, from here until None."""
+        """Set the asyncio task that an interrupt cancels first, or clear it with `None`."""
         self._coroutine = coroutine
 
     def close(self) -> None:
-        """In a copy of the process nothing is interrupted."""
+        """Disable interrupts in a process that a handler has forked."""
         self.running = 0
         self.is_ticking = False
 
@@ -106,7 +115,7 @@ class MainThreadInterrupt:
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:
         self.is_ticking = False
         if not self.running or self.running != self._limited or self._deadline_s == math.inf:
-            return  # a task that has just begun sets the timer itself
+            return  # a task that has just started sets the timer itself
         rest_s = self._deadline_s - time.monotonic()
         if rest_s > 0:
             self._set_timer(rest_s)

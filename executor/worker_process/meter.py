@@ -1,7 +1,7 @@
-"""What one run costs: clocks read before and after it, on the thread that runs it.
+"""Measures a run's time and memory growth by reading clocks before and after it, on the thread that runs it.
 
-A full reading costs 10 to 15 us at each end, so brief handlers are read once in a while (`Pace`). Beside the clocks of the thread it tells
-the growth of the process's memory. What is left of the wall time was spent blocked: I/O, locks, sleep.
+A reading takes 10 to 15 µs at each end, so short handlers are only sampled (`Pace`). Wall time that is neither CPU time
+nor spent waiting for a core counts as blocked: I/O, locks and sleep.
 """
 
 from __future__ import annotations
@@ -14,26 +14,26 @@ import sys
 from quorate.executor.task import Sample
 from quorate.executor.worker_process.thread_clocks import Clocks, ThreadClocks, open_if_there
 
-if sys.platform != "win32":  # where only tests of handlers meter, and those run alone
+if sys.platform != "win32":  # Windows runs only handler tests, which do not need `resource`
     import resource
 
-BRIEF_S = 50e-6  # below this mean: 1 task in 16, or fewer
-LIGHT_S = 500e-6  # below this mean: 1 task in 4, so that reading stays under 4 % of the work
+BRIEF_S = 50e-6  # below this mean run time, measure at most 1 task in 16
+LIGHT_S = 500e-6  # below this mean, measure 1 task in 4, which keeps the overhead under 4%
 BRIEF_EVERY, LIGHT_EVERY = 16, 4
-SELDOM_EVERY = 64  # of brief tasks, while they follow one another so fast that this is still often
+SELDOM_EVERY = 64  # for brief tasks whose measurements are less than `OFTEN_S` apart
 OFTEN_S = 0.010
 MEAN_WEIGHT = 0.2
-PROOF_COUNT = 16  # so many that were brief, after one that was not
-LEAST_FADES = 1.02  # doubles within 35 measured tasks
-ALWAYS_COUNT = 64  # the first runs are all measured, so that a label comes soon
+PROOF_COUNT = 16  # measured runs before a handler can count as brief again after a slow run
+LEAST_FADES = 1.02  # growth of the minimum run time per sample; it doubles in 35 samples
+ALWAYS_COUNT = 64  # the first runs are all measured, so that the handler gets a label soon
 _PAGE_BYTES = mmap.PAGESIZE
 
 
 class Pace:
-    """When to read the clocks for one handler. `left` counts down; at 0 the task at hand is measured.
+    """Decides which tasks of a handler are measured. `left` counts down, and the task that takes it to 0 is measured.
 
-    `is_brief`: its tasks take so little that to switch threads between them costs more. Where threads disturb one another only the quickest
-    of the last ones tell that, not the mean.
+    `is_brief` means that a task costs less than a thread switch. It is based on the fastest recent run, because
+    contention between threads inflates the mean.
     """
 
     __slots__ = ("_count", "_learned_s", "_least_s", "_mean_s", "is_brief", "left")
@@ -47,11 +47,11 @@ class Pace:
         self.left = 1
 
     def surprise(self) -> None:
-        """One of its tasks was not brief after all: it has to prove itself again."""
+        """Record that a task was unexpectedly slow, and measure `PROOF_COUNT` runs before trusting `is_brief` again."""
         self._count, self._least_s, self.left, self.is_brief = ALWAYS_COUNT - PROOF_COUNT, math.inf, 1, False
 
     def learn(self, sample: Sample, now_s: float) -> None:
-        """After a measured task: how many until the next. Its wait for a core is no matter of the handler."""
+        """Add a sample, excluding its wait for a core, and set the number of tasks until the next measurement."""
         taken_s = sample.wall_s - sample.run_queue_s
         self._count += 1
         mean_s = taken_s if self._mean_s is None else self._mean_s + MEAN_WEIGHT * (taken_s - self._mean_s)
@@ -68,14 +68,14 @@ class Pace:
 
 
 def rss_bytes() -> int:
-    """Memory of this process now, without the files that it maps and what it shares: many may map one model."""
+    """Return this process's resident memory without shared and file-backed pages, such as a mapped model."""
     with open("/proc/self/statm", "rb") as statm:
         _, resident, shared, *_ = map(int, statm.read().split())
     return (resident - shared) * _PAGE_BYTES
 
 
 class Meter:
-    """The clocks of one thread. `is_alone`: the thread runs the only task of its process, so memory growth is that task's."""
+    """Measures runs on one thread, including memory growth if `is_alone` (the process runs one task at a time)."""
 
     def __init__(self, *, is_alone: bool) -> None:
         self._is_alone = is_alone
@@ -91,8 +91,11 @@ class Meter:
         self._begun = self._clocks.begin()
 
     def end(self, *, io_s: float = 0.0, probe_s: float = 0.0, exact: bool = True) -> Sample:
-        """`exact`: no other task ran in this process meanwhile. `probe_s`: how much a thread of this process waits for the interpreter each
-        time it wakes. That is taken off what looks blocked, unless this task alone can have kept it."""
+        """Return the sample for the run since `begin`. `exact` means that no other task ran in the process meanwhile.
+
+        `probe_s` is the time that a thread waits for the GIL each time it wakes. Unless the sample is exact, that
+        waiting is subtracted from the blocked time.
+        """
         wall_s, cpu_s, run_queue_s = self._clocks.since(self._begun)
         blocked_s = wall_s - cpu_s - run_queue_s
         if probe_s > 0.0 and not exact:

@@ -1,9 +1,9 @@
-"""What a task prints and logs: its last part is kept with the task, in the order written, and each line goes to the node's log.
+"""Captures a task's output. The end of it is kept with the task, and each line is also sent to the node's log.
 
-`sys.stdout`, `sys.stderr` and the root logger lead to the *current* capture. Where many tasks run at once, a context variable names it:
-each thread and each coroutine has its own. Where one task runs at a time, the capture is simply set for the whole process, so that output
-of threads that the handler starts is kept too. What is written outside of tasks goes to the real stderr; programs that a handler starts
-write where they always would.
+`sys.stdout`, `sys.stderr` and the root logger write to the current capture. If tasks run concurrently, a context
+variable holds the capture of each thread or coroutine. Otherwise one capture applies to the whole process, which
+includes threads that the handler starts. Output outside a task goes to the real stderr, and the output of subprocesses
+is not captured.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from typing import Any, TextIO
 from quorate.executor.log_lines import LoggedTask
 from quorate.executor.worker_process.task_lines import TaskLines
 
-OUTPUT_BYTES_MAX = 16_384  # a task's share of an answer; enough for the end of a story
+OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
 class Capture:
-    """The end of what one task wrote. Any thread may write. `task`: its fields, as they came."""
+    """The end of one task's output. Any thread can write to it. `task` holds the task's fields as received."""
 
     __slots__ = ("_line", "_lines", "_lock", "task", "text")
 
     def __init__(self, lines: TaskLines | None = None) -> None:
         self.text = ""
         self.task: Sequence[Any] = ()
-        self._lines, self._line = lines, ""  # the last one, while it is not ended
+        self._lines, self._line = lines, ""  # `_line` is the incomplete last line
         self._lock = threading.Lock()
 
     def keep(self, text: str) -> None:
@@ -55,7 +55,7 @@ class Capture:
         return LoggedTask(handler, key, attempt)
 
     def take(self) -> str | None:
-        """What was written since the last take, within the bound; None for nothing."""
+        """Return and clear the captured text, at most `OUTPUT_BYTES_MAX` bytes, or return `None` if there is none."""
         if not self.text:
             return None
         if self._line:
@@ -67,8 +67,11 @@ class Capture:
 
 
 class Output:
-    """Decides where text goes. `everywhere`: the capture of a process that runs one task at a time. `lines`: None keeps the log free of
-    it."""
+    """Routes text to the current capture.
+
+    `everywhere` is the capture of a process that runs one task at a time. If `lines` is `None`, task output is not
+    written to the node's log.
+    """
 
     def __init__(self, lines: TaskLines | None = None) -> None:
         self.everywhere: Capture | None = None
@@ -81,7 +84,7 @@ class Output:
         return Capture(self.lines)
 
     def enter(self, capture: Capture | None) -> None:
-        """From here on this thread, or this coroutine, writes to `capture`."""
+        """Direct the output of the current thread or coroutine to `capture`."""
         self._current.set(capture)
 
     @property
@@ -96,31 +99,31 @@ class Output:
             self.write_outside(text)
 
     def keep(self, text: str) -> None:
-        """With the task, and nowhere else."""
+        """Add text to the current capture without logging it."""
         capture = self.current
         if capture is not None and not self.is_removed:
             capture.keep(text)
 
     def write_outside(self, text: str) -> None:
-        """To the real stderr as it is."""
+        """Write text unchanged to the real stderr."""
         if self._real is not None:
             self._real[1].write(text)
             self._real[1].flush()
 
     def install(self) -> None:
-        """Takes the place of the streams."""
+        """Replace `sys.stdout` and `sys.stderr`."""
         self._real = (sys.stdout, sys.stderr)
         sys.stdout, sys.stderr = OutputStream(self, sys.stdout), OutputStream(self, sys.stderr)
 
     def remove(self) -> None:
-        """Gives the streams back in a copy of the process that a handler made. A lock of a capture may be held there for ever."""
+        """Restore the real streams in a forked child, where a capture's lock may be held forever."""
         if self._real is not None:
             sys.stdout, sys.stderr = self._real
             self.is_removed = True
 
 
 class OutputStream(io.TextIOBase):
-    """Stands for one real stream: text is sorted by task, the descriptor is the real one."""
+    """A replacement for a standard stream that routes text by task. `fileno` returns the real descriptor."""
 
     def __init__(self, output: Output, real: TextIO) -> None:
         self._output = output
@@ -150,7 +153,7 @@ class OutputStream(io.TextIOBase):
 
 
 class _Bytes(io.RawIOBase):
-    """`sys.stdout.buffer`: bytes that are text after all."""
+    """A replacement for `sys.stdout.buffer` that decodes bytes and captures them as text."""
 
     def __init__(self, output: Output) -> None:
         self._output = output

@@ -1,7 +1,7 @@
-"""The PROCESS form: tasks run one after another in the main thread, with exact clocks, and can be interrupted at any step.
+"""The `PROCESS` form of a worker: runs one task at a time on the main thread, with exact measurements.
 
-The side thread recalls what has not begun, and interrupts what runs, under the lock that the main thread takes to begin a task. So each
-number is either run or recalled, never both and never neither.
+The side thread recalls and interrupts tasks under the lock that the main thread takes to start one. Each task is
+therefore either run or recalled, never both and never neither.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced
 
 FLUSH_S = 0.002
-WATCH_S = 0.05  # so late the time-out of a foreign handler may be
+WATCH_S = 0.05  # maximum delay in enforcing a foreign handler's timeout
 IDLE_S = 0.5
 
 
 class ProcessForm:
-    """The main thread owns it; the side thread calls `recall`, `cancel`, `resize` and `look`."""
+    """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `look`."""
 
-    stuck = 0  # the node sees in the slot table how long a task takes
+    stuck = 0  # not needed, because the node sees the task's run time in the slot table
     abandoned = 0
 
     def __init__(self, services: Services) -> None:
@@ -44,7 +44,7 @@ class ProcessForm:
         self._meter = Meter(is_alone=True)
         self._lock = threading.Lock()
         self._recalled: set[int] = set()
-        self._last = 0  # the highest number that began
+        self._last = 0  # the highest task number that has started
         self._current: HandlerCall | None = None
         self._sample: Sample | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -52,13 +52,13 @@ class ProcessForm:
         await_with(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:
-        """Runs what comes until there is no more."""
+        """Run tasks until the input is closed."""
         for first, tasks in self._services.receive():
             self._run(first, tasks)
         self._results.flush_last()
 
     def wait_for(self, awaitable: Awaitable[Any]) -> Any:
-        """A coroutine, or what a hook returned, to its end. All share one loop: what a start hook opened can be used in it."""
+        """Run an awaitable to completion. Hooks and handlers share one loop, so they can share connections."""
         if self._loop is None:
             self._loop = asyncio.new_event_loop()
             asyncio.set_event_loop(self._loop)
@@ -66,7 +66,7 @@ class ProcessForm:
         try:
             return self._loop.run_until_complete(task)
         finally:
-            if not task.done():  # interrupted by force, outside of its steps
+            if not task.done():  # an interrupt was raised in the loop, outside the coroutine
                 task.cancel()
                 with contextlib.suppress(BaseException):
                     self._loop.run_until_complete(task)
@@ -76,7 +76,7 @@ class ProcessForm:
         return WATCH_S if self._interrupt.is_watched else IDLE_S
 
     def recall(self, numbers: list[int]) -> list[int]:
-        """Those that will not run. What has ended is told too, as the task before them may take long."""
+        """Recall and return the tasks that have not started. Also flush results, as the current task may be slow."""
         with self._lock:
             recalled = [number for number in numbers if number > self._last]
             self._recalled.update(recalled)
@@ -88,7 +88,7 @@ class ProcessForm:
             self._interrupt.cancel(number)
 
     def resize(self, slots: int) -> None:
-        """One slot is all there is."""
+        """Do nothing, because this form always has one slot."""
 
     def look(self, now_s: float) -> None:
         with self._lock:
@@ -102,7 +102,7 @@ class ProcessForm:
             try:
                 self._run_each(waiting)
                 break
-            except INTERRUPTS as interrupt:  # just before the handler began, or just after it ended
+            except INTERRUPTS as interrupt:  # raised just before the handler started or just after it ended
                 self._services.table.starts[0] = 0.0
                 self._services.leases.leave(0)
                 self._end_raised(self._last, tasks[self._last - first], interrupt)
@@ -121,7 +121,7 @@ class ProcessForm:
         for number, task in waiting:
             now_s = monotonic()
             if now_s - flushed_s > FLUSH_S or results.held_bytes > FLUSH_BYTES:
-                results.flush()  # here, as no interrupt may come amid a frame
+                results.flush()  # between tasks, so that no interrupt can split a frame
                 flushed_s = now_s = monotonic()
             with lock:
                 if recalled and number in recalled:
@@ -131,7 +131,7 @@ class ProcessForm:
             capture.task = task
             _, _, _, name, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
             numbers[0] = number
-            starts[0] = now_s  # from here on it pays for a death
+            starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
                 if call is None or name != last_name or kind != last_kind:
                     self._current = call = None
@@ -146,7 +146,7 @@ class ProcessForm:
                 else:
                     value = self._call(call, number, task, is_measured=pace.left <= 0)
                 if fork_guard.is_copy:
-                    fork_guard.leave()  # before anything that is shared is touched
+                    fork_guard.leave()  # before touching any shared state
                 starts[0] = 0.0
                 interrupt.running = 0
                 if lease:
@@ -161,7 +161,7 @@ class ProcessForm:
                     results.succeed(number, task, value, sample, capture.take())
             except BaseException as error:
                 if fork_guard.is_copy:
-                    fork_guard.leave()  # before anything that is shared is touched
+                    fork_guard.leave()  # before touching any shared state
                 starts[0] = 0.0
                 interrupt.running = 0
                 leases.leave(0)
@@ -189,7 +189,7 @@ class ProcessForm:
             context.end()
 
     async def _interruptible(self, awaitable: Awaitable[Any]) -> Any:
-        """Raises the interrupt that the coroutine was cancelled for."""
+        """Await the handler, and convert a cancellation by an interrupt into that interrupt's exception."""
         number = self._interrupt.running
         task: Any = asyncio.ensure_future(awaitable)
         self._interrupt.attach((asyncio.get_running_loop(), task))

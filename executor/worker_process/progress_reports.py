@@ -1,6 +1,6 @@
-"""Progress of running tasks on its way to the node: the newest of each task, at most five times a second. No clock of its own.
+"""Rate-limits progress reports, so that a busy loop cannot flood the node.
 
-Handlers report as often as they like; what leaves is bounded here, so a busy loop cannot flood the node.
+Only the latest report of each task is sent, at most five times per second.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ REPORT_EVERY_S = 0.2
 
 
 class ProgressReports:
-    """Any thread adds and forgets; one thread takes. `wake` is called when there is something to take at once."""
+    """Pending reports. Any thread can add or forget them, and one thread takes them when `wake` is called."""
 
     def __init__(self, wake: Callable[[], None], clock: Callable[[], float]) -> None:
         self._wake = wake
@@ -25,12 +25,12 @@ class ProgressReports:
             self._wake()
 
     def forget(self, number: int) -> None:
-        """The task ended: its outcome says more."""
+        """Discard the pending report of a task that has ended."""
         self._newest.pop(number, None)
         self._sent_s.pop(number, None)
 
     def take(self) -> list[list[object]]:
-        """The messages that may leave now."""
+        """Remove and return the messages that are due."""
         if not self._newest:
             return []
         now_s = self._clock()

@@ -1,8 +1,8 @@
-"""Results that the node has not been told yet. Threads that run tasks add them, any thread sends them.
+"""Buffers task results and sends them to the node. Any thread can add or send them.
 
-The lists grow only at their end and are cut only at their front. Each step is one atomic operation of the interpreter, so adding needs no
-lock. A sample is added before its number and sent no later than it, so the node always finds the task that it belongs to. In the same way
-an abandoned task is told as abandoned before it is told as stopped.
+The lists are only appended to and removed from at the front. Each of these operations is atomic under the GIL, so
+adding needs no lock. A sample is added before its task's number and sent no later, so the node can always match the
+two. Likewise, a task is reported as abandoned before it is reported as stopped.
 """
 
 from __future__ import annotations
@@ -25,14 +25,20 @@ from quorate.executor.worker_process.calls import (
 from quorate.executor.worker_process.failure_reports import FailureReports
 
 FLUSH_BYTES = 1_000_000
-FRAME_RESULT_BYTES = 4_000_000  # results and output in one frame, so that it stays far below its limit
-ENTRY_BYTES = 20_000  # bound of error, traceback and output of one entry, roughly
-ABANDON_S = 5.0  # a task that was interrupted and still runs after this is abandoned
+FRAME_RESULT_BYTES = 4_000_000  # result and output bytes per frame, far below the frame size limit
+ENTRY_BYTES = 20_000  # rough bound on the error, traceback and output of one entry
+ABANDON_S = 5.0  # a task that is still running this long after its interrupt is abandoned
 
 
 class ResultSender:
-    """`done`: numbers of plain successes. `ended`: everything else, as lists of fields. `abandoned`: the same, of tasks whose code still
-    runs; `stopped`: numbers of those of them whose code has ended after all."""
+    """The results that have not been sent yet.
+
+    Attributes:
+        done: The numbers of tasks that succeeded without a result or output.
+        ended: The result rows of all other tasks that have ended.
+        abandoned: The result rows of abandoned tasks, whose code is still running.
+        stopped: The numbers of abandoned tasks whose code has since ended.
+    """
 
     def __init__(self, data: socket.socket, failures: FailureReports) -> None:
         self.done: list[int] = []
@@ -57,7 +63,7 @@ class ResultSender:
         output: str | None = None,
         fault: Fault | None = None,
     ) -> None:
-        """Everything that is no plain success."""
+        """Add a result row, for any outcome other than a success without a result or output."""
         self.held_bytes += len(result or (fault and fault.next_arguments) or b"")
         fields = None if sample is None else list(sample)
         self.ended.append([number, status.value, result, error, trace, fields, output, fault])
@@ -86,7 +92,7 @@ class ResultSender:
         sample: Sample | None,
         output: str | None,
     ) -> None:
-        """The task ended with `error`; `why`: it had been interrupted with this."""
+        """Report that the task raised `error`. `why` is the interrupt that it received, if any."""
         status, text, trace, fault = ending(task[3], call, error, task[4], why)
         self.end(number, status, error=text, trace=trace, sample=sample, output=output, fault=fault)
         self._failures.run_failed(task, error, status, fault)
@@ -94,16 +100,16 @@ class ResultSender:
     def abandon(
         self, number: int, task: list[Any], call: HandlerCall | None, why: Interrupt, what: str, output: str | None
     ) -> None:
-        """The task was interrupted and does not end. The node is told how it ended, and that it `stopped` if it does."""
+        """Report a task that ignores its interrupt. If it ends later, the caller adds it to `stopped`."""
         status, text, _, fault = ending(task[3], call, why(), NO_ARGUMENTS, why)
         text += f"; its {what} did not stop within {ABANDON_S:g} s and was abandoned"
         self.abandoned.append([number, status.value, None, text, None, None, output, fault])
         self._failures.run_failed(task, why(text), status, fault)
 
     def flush(self) -> None:
-        """Sends all there is. If another thread is sending, that one looks again before it leaves. Raises OSError when the node is gone."""
+        """Send all results, or leave them to a thread that is already sending. Raises `OSError` if the node is gone."""
         if os.getpid() != self._pid:
-            os._exit(0)  # a copy of this process, made behind the interpreter's back
+            os._exit(0)  # a child that was forked without Python's fork hooks, such as by C code
         while self._is_any_held:
             if not self._lock.acquire(blocking=False):
                 return
@@ -117,13 +123,13 @@ class ResultSender:
         return bool(self.done or self.ended or self.abandoned or self.stopped)
 
     def flush_last(self) -> None:
-        """Before the process ends: when this returns, nothing is held and no thread is sending. Raises as `flush`."""
+        """Like `flush`, but wait until everything has been sent. Call this before the process exits."""
         with self._lock:
             while self._is_any_held:
                 self._send()
 
     def _send(self) -> None:
-        stopped = self.stopped[:]  # before the others are looked at: so all of these were told as abandoned
+        stopped = self.stopped[:]  # taken first, so that their `abandoned` rows are sent before them
         del self.stopped[: len(stopped)]
         frames = b""
         if self.done:
@@ -141,7 +147,7 @@ class ResultSender:
             self._data.sendall(frames)
 
     def _send_rows(self, kind: str, rows: list[list[Any]], frames: bytes) -> bytes:
-        """Sends `frames` with the first of them; returns what was not sent."""
+        """Send all `rows`, preceded by `frames`. Return `frames` if there were no rows, and otherwise empty bytes."""
         while rows:
             part, size_bytes = [], 0
             while rows and size_bytes < FRAME_RESULT_BYTES:

@@ -1,4 +1,4 @@
-"""What all three forms of a worker process need to run tasks. It is built once, when the process starts."""
+"""The components that all forms of a worker process need to run tasks."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from quorate.executor.worker_process.output import Output
 from quorate.executor.worker_process.result_sender import ResultSender
 from quorate.executor.worker_process.side_thread import SideThread
 
-IMPORT_S = 60.0  # the import of a submitted function counts as running only after this
+IMPORT_S = 60.0  # the import of a submitted function counts as run time only after this long
 
 NumberedTasks = tuple[int, list[list[Any]]]  # number of the first task, and the fields of each
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Services:
-    """`data`: the socket on which tasks come and results leave. `table`: shared with the node."""
+    """A worker's components. `data` is the socket for tasks and results, and `table` is shared with the node."""
 
     data: socket.socket
     table: SlotTable
@@ -36,7 +36,7 @@ class Services:
     fork_guard: ForkGuard
 
     def receive(self) -> Iterator[NumberedTasks]:
-        """Batches as they come, until the node closes its side or `drain` closes ours."""
+        """Yield batches of tasks until the node closes the socket or `drain` is called."""
         reader = FrameReader()
         while data := self.data.recv(RECEIVE_BYTES):
             yield from self.batches(reader.feed(data))
@@ -52,8 +52,11 @@ class Services:
         self.data.shutdown(socket.SHUT_RD)
 
     def find_call(self, row: int, handler: str, kind: str) -> HandlerCall:
-        """The first call of a submitted function imports its module. That must not look like a long task, but the task pays if it ends the
-        process: so the start in its row is set to a later time."""
+        """Look up a task's call, which may import the module of a submitted function.
+
+        The row's start time is set in the future during the lookup. A slow import then does not look like a long task,
+        but a crash is still attributed to the task.
+        """
         call = self.calls.peek(handler, kind)
         if call is None:
             self.table.starts[row] = time.monotonic() + IMPORT_S
@@ -62,7 +65,7 @@ class Services:
         return call
 
     def admit(self, row: int, lease: int, expires_ms: int) -> None:
-        """Last of all before a handler begins. Raises TaskExpired or LeaseNotHeld when it must not."""
+        """Raise `TaskExpired` or `LeaseNotHeld` if the task must not start. Call this just before its handler."""
         if expires_ms:
             late_s = time.time() - expires_ms / 1000
             if late_s >= 0:

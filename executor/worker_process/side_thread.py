@@ -1,7 +1,7 @@
-"""The side thread of a worker: the control socket, heartbeats, and the end of the process when the node is gone.
+"""A worker's side thread: serves the control socket, sends heartbeats, and exits the process if the node is gone.
 
-Only this thread writes to the control socket; others leave messages and wake it. It does nothing that may wait for the tasks, so a worker
-whose handlers hang still sends heartbeats, obeys the node, and ends.
+Only this thread writes to the control socket; other threads queue messages and wake it. It never waits for a task, so a
+worker whose handlers hang still sends heartbeats, follows commands and can exit.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ BROKEN_EXIT_CODE = 70
 
 
 class WorkerForm(Protocol):
-    """What the side thread asks of a form; none of it may wait."""
+    """The interface that the side thread uses to control a form. None of its members may wait for a task."""
 
     @property
     def looks_every_s(self) -> float: ...
@@ -47,8 +47,11 @@ class WorkerForm(Protocol):
 
 
 class SideThread:
-    """`probe_s`: how much longer than asked it last slept, without its wait for a core: the time that threads here wait for the
-    interpreter. `failed`: hears of runs whose process has ended; it must not wait."""
+    """The thread that serves the control socket.
+
+    `probe_s` estimates the wait for the GIL: how much the last probe overslept, excluding its wait for a core. `failed`
+    is called when the node reports a run whose process died, and must not block.
+    """
 
     def __init__(self, control: socket.socket, failed: Callable[[Failure], None]) -> None:
         self.reports = ProgressReports(self.wake, time.monotonic)
@@ -56,7 +59,7 @@ class SideThread:
         self._control, self._failed = control, failed
         self._wakeup = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._messages: deque[list[object]] = deque()
-        self._received: deque[Message] = deque()  # not carried out yet, as there was no form
+        self._received: deque[Message] = deque()  # commands, which wait here until a form is attached
         self._sent = threading.Event()
         self._form: WorkerForm | None = None
         self._drain: Callable[[], None] = lambda: None
@@ -64,19 +67,19 @@ class SideThread:
         self._thread.start()
 
     def attach(self, form: WorkerForm, drain: Callable[[], None], hello: list[object]) -> None:
-        """From here on it serves this form, and the node is told so. `drain`: no more tasks come after this."""
+        """Start serving `form` and send the hello. `drain` is the function that stops the intake of tasks."""
         self._drain = drain
         self._form = form
         self._messages.appendleft(hello)
         self.wake()
 
     def post(self, message: list[object]) -> None:
-        """Sends it soon; from any thread."""
+        """Queue a message for the node. Any thread can call this."""
         self._messages.append(message)
         self.wake()
 
     def post_last(self, message: list[object], timeout_s: float) -> None:
-        """Sends it and waits until it has left."""
+        """Queue a message and wait up to `timeout_s` until it is sent."""
         self._sent.clear()
         self.post(message)
         self._sent.wait(timeout_s)

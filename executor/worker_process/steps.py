@@ -1,7 +1,7 @@
-"""A coroutine driven step by step: what its steps cost, not what the loop did between them.
+"""Drives a coroutine step by step to measure it. A *step* is the code that runs between two suspensions.
 
-All coroutines of a loop share one thread, so a thread's clock says nothing about one of them. What runs between two awaits is a step; a
-step that takes long holds up all others.
+All coroutines of a loop share one thread, so its CPU clock must be read around each step. A long step blocks all other
+coroutines.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.executor.worker_process.thread_clocks import ThreadClocks
 
 
 class Steps:
-    """Awaitable in the place of the coroutine. It only sees to it that a copy of the process goes no further."""
+    """An awaitable that wraps a coroutine, and ends a forked child at the end of the step that forked it."""
 
     __slots__ = ("_coroutine", "_fork_guard")
 
@@ -53,8 +53,11 @@ class Steps:
 
 
 class MeasuredSteps(Steps):
-    """With clocks at each step. `wall_s`: from the begin of the first step to the end of the last. `longest_s`: of a step, without what
-    the whole process waited for a core."""
+    """A wrapper that also reads the clocks around each step.
+
+    `wall_s` is the time from the start of the first step to the end of the last. `longest_s` is the longest step,
+    excluding its wait for a core.
+    """
 
     __slots__ = ("_clocks", "_started_s", "cpu_s", "longest_s", "run_queue_s", "wall_s")
 

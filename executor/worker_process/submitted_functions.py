@@ -1,8 +1,8 @@
-"""Functions that were submitted without being declared: found by `module:qualname`, when first needed.
+"""Imports functions that were submitted without `@handler`, by their `module:qualname`.
 
-The node announces each name once; the import happens at the first task, so that a module that cannot be imported fails the tasks that need
-it and nothing else. A function of the user's own script (`__main__` there) is found by executing that file once under another module
-name: its `if __name__ == "__main__"` part does not run again.
+The node announces each name once. The import happens at the first task, so a broken module fails only the tasks that
+need it. A function in the submitter's `__main__` script is loaded by executing that file once under another module
+name, so its `if __name__ == "__main__"` block does not run.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.submission import SCRIPT_MODULE
 from quorate.executor.worker_process.loading import reason
 
-# As `import` has for modules: no thread may meet a script that another one is executing.
+# Like the import lock, this keeps threads from seeing a partly executed script.
 _loading = threading.RLock()
 
 
 class SubmittedFunctions:
-    """What was announced, by name."""
+    """The announced functions, by name."""
 
     def __init__(self) -> None:
         self._places: dict[str, tuple[str, str | None]] = {}
@@ -34,7 +34,7 @@ class SubmittedFunctions:
         self._places[name] = (module, file)
 
     def find(self, name: str) -> RegisteredHandler | None:
-        """None: never announced. Raises HandlerLoadError when it cannot be imported."""
+        """Import the function, or return `None` if it was not announced. Raises `HandlerLoadError`."""
         if name not in self._places:
             return None
         module_name, file = self._places[name]

@@ -1,6 +1,4 @@
-"""Makes the context of one task, if its handler wants one. Most do not, so nothing is made before. Foreign handlers read the task from
-it.
-"""
+"""Creates a task's `Context` on demand, because most handlers do not take one."""
 
 from __future__ import annotations
 
@@ -13,7 +11,10 @@ from quorate.executor.worker_process.progress_reports import ProgressReports
 
 
 class TaskContext:
-    """`fields`: of the task, as they came. `is_cancelled`: whether it was interrupted."""
+    """The source of a task's `Context`, and the `ForeignTask` that a foreign handler receives.
+
+    `fields` are the task's fields as received. `is_cancelled` returns whether the task has been interrupted.
+    """
 
     __slots__ = ("_context", "_number", "_reports", "fields", "is_cancelled")
 
@@ -46,7 +47,7 @@ class TaskContext:
         return traceparent_here(self.fields[-2])
 
     def progress(self, done: float, total: float | None, note: str) -> None:
-        """As `Context.progress`."""
+        """Report progress, as `Context.progress` does."""
         (self._context or self.make()).progress(done, total, note)
 
     @property
@@ -54,6 +55,6 @@ class TaskContext:
         return 0.0 if self._context is None else self._context.io_s
 
     def end(self) -> None:
-        """The task ended: its progress is not reported any more."""
+        """Discard the pending progress report, because the task has ended."""
         if self._context is not None:
             self._reports.forget(self._number)

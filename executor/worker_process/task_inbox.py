@@ -1,4 +1,4 @@
-"""Tasks that a worker process has received and not begun, for the two forms that run many at once."""
+"""The queue of tasks that a `THREADS` or `LOOP` worker has received but not started."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import Any
 
 
 class TaskInbox:
-    """`lock` is held by each caller. `begun`: how many tasks were ever taken out to run."""
+    """The queued tasks. Callers must hold `lock`. `begun` counts all tasks that have been taken to run."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.waiting: deque[tuple[int, list[Any]]] = deque()
         self.begun = 0
-        self._recalled: set[int] = set()  # before they came
-        self._received = 0  # the highest number that came
+        self._recalled: set[int] = set()  # tasks that were recalled before they arrived
+        self._received = 0  # the highest task number received
 
     def add(self, first: int, tasks: list[list[Any]]) -> None:
         self._received = first + len(tasks) - 1
@@ -26,12 +26,12 @@ class TaskInbox:
                 self.waiting.append(each)
 
     def take(self) -> tuple[int, list[Any]]:
-        """The oldest, to be run."""
+        """Remove and return the oldest task."""
         self.begun += 1
         return self.waiting.popleft()
 
     def recall(self, numbers: list[int]) -> list[int]:
-        """Those of these that have not begun; they never will."""
+        """Recall and return the tasks in `numbers` that have not started, including any that have not arrived."""
         asked = set(numbers)
         found = [number for number, _ in self.waiting if number in asked]
         kept = [each for each in self.waiting if each[0] not in asked]

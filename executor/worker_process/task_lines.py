@@ -1,7 +1,7 @@
-"""What tasks write goes on as lines to the real stderr of their process, where the node's log is: each names its task (shell).
+"""Writes task output to the real stderr, which is the node's log, as lines that name their task.
 
-A line is written at once and in one piece, so that those of many processes do not mix. A line that is a JSON object stays as it is: whoever
-wrote it has a reader for it.
+Each line is written unbuffered and in one piece, so that the lines of different processes do not mix. A line that is a
+JSON object gets no prefix, because it is probably meant for a log parser.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ class TaskLines:
             self.logged(logging.makeLogRecord({"name": "output", "levelname": "INFO", "msg": line}), task)
 
     def logged(self, record: logging.LogRecord, task: LoggedTask | None) -> None:
-        """`task`: None for what belongs to none."""
+        """Write a log record. `task` is `None` if the record was logged outside a task."""
         if task is not None:
             record = logging.makeLogRecord(
                 vars(record) | {"task": task}
-            )  # other handlers see the one that they were given
+            )  # a copy, because other log handlers share the original
         self.write(self.formatter.format(record))
 
     def write(self, line: str) -> None:
-        """What cannot be written is lost: a task does not fail for its log."""
+        """Write a line and ignore errors, so that logging never fails a task."""
         data = memoryview(f"{line}\n".encode("utf-8", "replace"))
         with contextlib.suppress(OSError):
             while data:

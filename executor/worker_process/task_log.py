@@ -1,7 +1,8 @@
-"""What handlers log: as it was configured by their modules; where that says nothing, as the node's own log, from INFO on.
+"""Captures the log records of handlers, respecting any logging configuration in their modules.
 
-Modules often ask for a level and no more (`logging.basicConfig(level=..)`): then the level is theirs and the line is ours, which names the
-task. A format of theirs is left as it is, also where a program reads it. No record is written twice.
+By default, records from INFO upward are written in the format of the node's log, which names the task. If a module sets
+only a level (`logging.basicConfig(level=...)`), that level is used with the same format. A custom format is left
+unchanged, because a program may parse it. No record is written twice.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from quorate.executor.worker_process.output import Output, OutputStream
 
 
 class TaskLog(logging.Handler):
-    """On the root logger, where the user has nothing that writes lines."""
+    """The root logger's handler, unless the application has configured its own output."""
 
     def __init__(self, output: Output) -> None:
         super().__init__()
         self._output = output
         self.setFormatter(
             logging.Formatter("%(levelname)s %(name)s: %(message)s")
-        )  # with the task, which is known there
+        )  # for the output that is kept with the task, which need not name it
 
     def emit(self, record: logging.LogRecord) -> None:
         if _has_own_lines(logging.getLogger(record.name), self):
@@ -38,11 +39,11 @@ class TaskLog(logging.Handler):
             self.handleError(record)
 
     def join(self) -> None:
-        """After modules and hooks, which may have configured logging: may be called again."""
+        """Adapt to the current logging configuration. Call this again after any code that may have changed it."""
         root = logging.getLogger()
         if self not in root.handlers and not any(each.level <= logging.INFO for each in root.handlers):
             root.addHandler(self)
-            if root.level == logging.WARNING:  # as Python leaves it
+            if root.level == logging.WARNING:  # Python's default
                 root.setLevel(logging.INFO)
         for logger in _loggers():
             for handler in tuple(logger.handlers):
@@ -56,14 +57,14 @@ class TaskLog(logging.Handler):
                     handler.setStream(_AsItIs(self._output))
 
     def in_copy(self) -> None:
-        """Of the process, which a handler made: what it writes is no task's any more."""
+        """Stop capturing output in a process that a handler has forked."""
         self._output.remove()
         if self._output.lines is None:
             logging.getLogger().removeHandler(self)
 
 
 class _AsItIs(io.TextIOBase):
-    """For log lines in a format of the user's."""
+    """A stream that captures and writes log lines without changing the application's format."""
 
     def __init__(self, output: Output) -> None:
         self._output = output
@@ -88,7 +89,7 @@ def _has_no_format(handler: logging.Handler) -> bool:
 
 
 def _has_own_lines(logger: logging.Logger | None, ours: logging.Handler) -> bool:
-    """A handler of the user's, below the root, has written this record."""
+    """Return whether a stream handler on a non-root logger has already written the record."""
     while logger is not None and logger.parent is not None:
         if any(isinstance(each, logging.StreamHandler) for each in logger.handlers):
             return True

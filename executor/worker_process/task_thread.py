@@ -1,8 +1,8 @@
-"""One thread of the THREADS form: it runs a task, sends its result, and can be interrupted by other threads.
+"""One thread of the `THREADS` form, which runs tasks and can be interrupted by other threads.
 
-`PyThreadState_SetAsyncExc` raises an exception in another thread at its next step of Python, wherever that is: also a moment after the
-handler has returned. So a thread is only interrupted while it is *open*, under the lock, and once a task. Closing it takes back an
-exception that has not arrived; what arrives between the handler's end and the closing is caught here.
+`PyThreadState_SetAsyncExc` raises an exception in another thread at its next bytecode, which may be just after the
+handler has returned. A thread is therefore interrupted only while it is *open*, under the lock, and once per task.
+Closing it withdraws a pending exception, and `run` catches one that arrives between the handler's end and the closing.
 """
 
 from __future__ import annotations
@@ -26,11 +26,16 @@ from quorate.executor.worker_process.traced_call import traced
 
 
 class TaskThread:
-    """`row`: in the slot table. `is_brief`: the task at hand is expected to be. `is_open`: its handler runs, so it may be interrupted.
-    `interrupted`: what was raised in it, once. `is_abandoned`: it did not stop after that; another thread has its place.
+    """A thread that runs `work`, and calls `watch` whenever it starts a task with a timeout.
 
-    `work`: what the thread does. `watch`: called when a task with a time limit begins. All methods but `run`, `rest` and `wake` are called
-    under the lock of `inbox`.
+    Callers of `assign` and `interrupt` must hold the lock of `inbox`.
+
+    Attributes:
+        row: The thread's row in the slot table.
+        is_brief: Whether the current task is expected to cost less than a thread switch.
+        is_open: Whether the handler is running and can be interrupted.
+        interrupted: The interrupt that the current task received, if any.
+        is_abandoned: Whether the task ignored its interrupt, so that another thread took over the slot.
     """
 
     def __init__(
@@ -66,21 +71,21 @@ class TaskThread:
         self._thread.start()
 
     def rest(self) -> None:
-        """Until it is woken, once."""
+        """Block until `wake` is called."""
         self._wanted.acquire()
 
     def wake(self) -> None:
-        """From any thread."""
+        """End one call of `rest`. Any thread can call this."""
         self._wanted.release()
 
     def assign(self, number: int, task: list[Any], *, is_alone: bool, is_brief: bool) -> None:
-        """This task is next here."""
+        """Set the thread's next task."""
         self.number, self.task, self.call = number, task, None
         self.interrupted, self.deadline_s = None, math.inf
         self._is_alone, self._begun, self.is_brief = is_alone, self._inbox.begun, is_brief
 
     def interrupt(self, why: Interrupt, now_s: float) -> None:
-        """Raises `why` in the handler that runs here."""
+        """Interrupt the current task with `why`, unless it has already been interrupted."""
         if self.interrupted is None:
             self.interrupted, self.interrupted_s = why, now_s
             if self.is_open:
@@ -90,14 +95,14 @@ class TaskThread:
                     raise_in(self._thread.ident or 0, why)
 
     def _open(self) -> None:
-        """From here on an interrupt is raised in this thread; one that came before is raised now."""
+        """Allow interrupts in this thread, and raise one that has already arrived."""
         with self._lock:
             if self.interrupted is not None:
                 raise self.interrupted
             self.is_open = True
 
     def _close(self) -> None:
-        """The handler has ended: nothing interrupts from here on, and a death is not its fault."""
+        """Block further interrupts, and stop attributing a crash of the process to this task."""
         with self._lock:
             if self.is_open and self.interrupted is not None:
                 raise_in(self._thread.ident or 0, None)
@@ -106,7 +111,7 @@ class TaskThread:
             self._leases.leave(self.row)
 
     def run(self, number: int, task: list[Any], meter: Meter) -> None:
-        """One task from its begin to its result, which is not sent if the thread was abandoned meanwhile."""
+        """Run a task and report its result, unless the thread has been abandoned in the meantime."""
         value, self._sample = None, None
         self.capture.task = task
         error: BaseException | None = None
@@ -120,7 +125,8 @@ class TaskThread:
                 error = raised
             self._close()
         except INTERRUPTS as interrupt:
-            # Between the handler's end and the closing. A task is interrupted once, so this cannot happen again.
+            # The interrupt arrived between the handler's end and the closing. There is only one per task, so the second
+            # `_close` is safe.
             error = error if error is not None or has_returned else interrupt
             self._close()
         if self.is_abandoned:
@@ -153,7 +159,7 @@ class TaskThread:
             return function(*args, **kwargs)
         finally:
             if services.fork_guard.is_copy:
-                services.fork_guard.leave()  # before anything that is shared is touched
+                services.fork_guard.leave()  # before touching any shared state
             if is_measured:
                 is_exact = self._is_alone and self._inbox.begun == self._begun
                 self._sample = meter.end(io_s=context.io_s, probe_s=services.side.probe_s, exact=is_exact)

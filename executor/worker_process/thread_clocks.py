@@ -1,11 +1,11 @@
-"""The clocks of one thread, read as if at one moment: wall time, its own CPU time, and how long it has waited for a core.
+"""Reads a thread's wall time, CPU time and run queue time (its wait for a core) as one consistent snapshot.
 
-A thread can lose its core between two clocks. One of them would then tell of the wait for the next core and another would not, and whoever
-sleeps for 100 ms on a busy machine would seem to have slept for 40. That takes far longer than a reading does, so it shows, and the clocks
-are read again.
+A thread can be preempted between two clock reads, so that only one of them includes the wait. On a busy machine, a
+sleep of 100 ms could then appear to last 40 ms. Preemption takes far longer than a reading, so it is detected and the
+reading is repeated.
 
-The wait for a core stands in /proc/self/task/<id>/schedstat; it is always 0 where the kernel does not tell. The file is read without
-letting go of the interpreter: to get that back from a neighbour takes milliseconds, at each end of a task that is measured.
+The run queue time comes from `/proc/self/task/<id>/schedstat`, and is 0 if that file is missing. The file is read
+without releasing the GIL, because regaining it could add milliseconds at each end of a measured task.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ import threading
 import time
 from typing import NamedTuple
 
-TORN_S = 20e-6  # a reading takes some 3 us; one that took so long was interrupted, or found its memory cold
-READINGS_MAX = 4  # on a machine where each takes so long
+TORN_S = 20e-6  # a reading takes about 3 µs; one this slow was preempted or had cache misses
+READINGS_MAX = 4  # bounds the retries on a machine where every reading is slow
 _FILE_BYTES = 80  # three numbers
 
 
 class Clocks(NamedTuple):
-    """A moment, or what has passed since one."""
+    """A reading of the clocks, or the difference between two readings."""
 
     wall_s: float
     cpu_s: float
@@ -31,18 +31,20 @@ class Clocks(NamedTuple):
 
 
 class ThreadClocks:
-    """Of the thread that makes it, which alone may read them."""
+    """The clocks of the thread that creates this object. Only that thread may read them."""
 
     def __init__(self) -> None:
         self._descriptor = open_if_there(f"/proc/self/task/{threading.get_native_id()}/schedstat")
         self._content = ctypes.create_string_buffer(_FILE_BYTES)
         if self._descriptor >= 0:
-            self._read = ctypes.PyDLL(None).pread  # `os.pread` lets go of the interpreter
+            self._read = ctypes.PyDLL(None).pread  # `os.pread` would release the GIL
             self._read.argtypes = (ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_long)
 
     def begin(self) -> Clocks:
-        """Just before what is to be measured. Where each reading takes long, the quickest counts: a wait for a core within it would be
-        taken for one of what is measured."""
+        """Read the clocks at the start of a measurement.
+
+        If every reading is slow, use the fastest, because a wait for a core during it would be charged to the task.
+        """
         least_s = math.inf
         for _ in range(READINGS_MAX):
             started_s = time.perf_counter()
@@ -56,7 +58,7 @@ class ThreadClocks:
         return best
 
     def since(self, begun: Clocks) -> Clocks:
-        """Just after it. What is lost while the clocks are read counts in none of them."""
+        """Return the times elapsed since `begun`, excluding any preemption during this reading."""
         ended_s = wall_s = time.perf_counter()
         cpu_s = time.thread_time()
         for _ in range(READINGS_MAX):
@@ -81,7 +83,7 @@ class ThreadClocks:
 
 
 def open_if_there(path: str) -> int:
-    """A descriptor to read from; -1 where the kernel has no such file."""
+    """Open a file for reading and return its descriptor, or -1 if it cannot be opened."""
     try:
         return os.open(path, os.O_RDONLY)
     except OSError:

@@ -1,11 +1,13 @@
-"""The THREADS form: many tasks at once, each in a thread, for handlers that wait for other machines.
+"""The `THREADS` form of a worker: runs I/O-bound tasks concurrently, each in a thread.
 
-The main thread receives tasks, threads take them one at a time in the order sent, the side thread watches the time. A thread that takes a
-task wakes another one for the next. It does not if the next task is brief and a brief one is running: to switch threads costs more than the
-task takes, and the thread that runs now comes back for it sooner. If that proves wrong, the side thread notices within two milliseconds.
+The main thread receives tasks, the task threads take them in order, and the side thread enforces timeouts. A thread
+that takes a task wakes another thread for the next one. The exception is a brief task that follows a running brief
+task: it is left to the same thread, because a thread switch would cost more. If that thread turns out to be slow, the
+side thread notices within two milliseconds.
 
-A thread whose task is interrupted and does not stop within five seconds is *abandoned*: the node is told how the task ended, another thread
-is started, and when the thread ends after all, the node is told that it stopped. The node replaces a process with too many of them.
+A thread that does not stop within five seconds of an interrupt is *abandoned*. The task's outcome is reported and
+another thread takes its slot. If the thread ends later, it is reported as stopped. The node replaces a process that has
+too many abandoned threads.
 """
 
 from __future__ import annotations
@@ -26,16 +28,19 @@ from quorate.executor.worker_process.services import Services
 from quorate.executor.worker_process.task_inbox import TaskInbox
 from quorate.executor.worker_process.task_thread import TaskThread
 
-WATCH_S = 0.05  # so late a time-out may be
-STALL_S = 0.002  # so long may a task wait for a thread that was expected back at once, and a result for others to leave with it
+WATCH_S = 0.05  # maximum delay in enforcing a timeout
+STALL_S = 0.002  # how long a task or an unsent result may wait for a brief task to end
 IDLE_S = 0.5
 
 NumberedTask = tuple[int, list[Any]]  # number and fields of a task
 
 
 class ThreadsForm:
-    """`serve` is the main thread's, `recall` to `look` are the side thread's, `_work` is what each task thread does. One lock, that of the
-    inbox, for all that they share."""
+    """Runs tasks in a pool of threads. The inbox's lock guards all shared state.
+
+    The main thread runs `serve`, and each task thread runs `_work`. The side thread calls `recall`, `cancel`, `resize`
+    and `look`.
+    """
 
     stuck = 0
 
@@ -46,14 +51,14 @@ class ThreadsForm:
         self._calls = services.calls
         self._wanted = slots
         self._threads: set[TaskThread] = set()
-        self._resting: list[TaskThread] = []  # the last to come is the first to go: its memory is warm
+        self._resting: list[TaskThread] = []  # idle threads, reused last in, first out for warm caches
         self.abandoned = 0
         self._running = 0
-        self._brief = 0  # of these, the brief ones
-        self._is_hurrying = False  # a task or a result waits for a brief one to end
-        self._seen = 0  # tasks begun when the side thread last looked
+        self._brief = 0  # running tasks that are brief
+        self._is_hurrying = False  # a task or a result is waiting for a brief task to end
+        self._seen = 0  # `TaskInbox.begun` at the side thread's last look
         self._free = list(range(SLOTS_MAX))
-        self._is_watching = False  # some task has a limit
+        self._is_watching = False  # some task has a timeout or has been interrupted
         self._is_over = False
         self._idle = threading.Event()
 
@@ -64,7 +69,7 @@ class ThreadsForm:
         return WATCH_S if self._is_watching else IDLE_S
 
     def serve(self) -> None:
-        """Until no more tasks can come, and all that came have ended."""
+        """Run tasks until the input is closed and all received tasks have ended."""
         for first, tasks in self._services.receive():
             with self._lock:
                 self._inbox.add(first, tasks)
@@ -77,7 +82,7 @@ class ThreadsForm:
         self._results.flush_last()
 
     def _start_threads(self) -> None:
-        """As many as there is work for, within the limit."""
+        """Start threads for the waiting tasks, up to the number of slots."""
         with self._lock:
             idle = len(self._threads) - self._running
             wanted = min(len(self._waiting) - idle, self._wanted - len(self._threads), len(self._free))
@@ -89,7 +94,7 @@ class ThreadsForm:
         for thread in started:
             try:
                 thread.start()
-            except RuntimeError:  # the machine gives no more threads: those that are there do the work
+            except RuntimeError:  # the system cannot start more threads, so the existing ones do the work
                 with self._lock:
                     self._threads.discard(thread)
                     heapq.heappush(self._free, thread.row)
@@ -116,12 +121,12 @@ class ThreadsForm:
             self._wanted = slots
             surplus = max(0, len(self._threads) - slots)
             for thread in self._resting[:surplus]:
-                thread.wake()  # to see that it is not wanted any more
+                thread.wake()  # so that it exits
             del self._resting[:surplus]
         self._start_threads()
 
     def look(self, now_s: float) -> None:
-        """Time-outs, and threads that do not heed them."""
+        """Interrupt tasks at their timeout, abandon threads that ignore an interrupt, and flush results."""
         with self._lock:
             if self._is_hurrying:
                 self._look_after_the_hurried()
@@ -161,7 +166,7 @@ class ThreadsForm:
     # In the task threads.
 
     def _work(self, thread: TaskThread) -> None:
-        """One task after the other, until there are too many threads or this one was abandoned."""
+        """Run tasks until this thread is surplus or abandoned."""
         meter = Meter(is_alone=False)
         tell_waiting_by(lambda waits: self._services.side.post(["waits", thread.number, waits]))
         self._services.output.enter(thread.capture)
@@ -175,7 +180,7 @@ class ThreadsForm:
         meter.close()
 
     def _begin(self, thread: TaskThread) -> NumberedTask | None:
-        """Waits for the thread's next task; None: the thread is not wanted any more."""
+        """Wait for the thread's next task, or return `None` if the thread is surplus and must exit."""
         while True:
             with self._lock:
                 if len(self._threads) > self._wanted:
@@ -200,12 +205,12 @@ class ThreadsForm:
         return number, task
 
     def _wake_another(self) -> None:
-        """For the next task, unless a thread that runs a brief one will be back for it in no time."""
+        """Wake an idle thread for the next task, unless that task is left to a thread that is running a brief one."""
         if self._waiting and self._resting and not self._is_next_expected():
             self._resting.pop().wake()
 
     def _is_next_expected(self) -> bool:
-        """A thread runs a brief task and will be back for the next one in no time."""
+        """Return whether the next task is brief and can be left to a thread that is running a brief task."""
         if self._brief and self._is_next_brief():
             self._hurry()
             return True
@@ -217,20 +222,20 @@ class ThreadsForm:
         return call is not None and call.pace.is_brief
 
     def _hurry(self) -> None:
-        """The side thread looks every other millisecond whether what was expected soon has come."""
+        """Make the side thread check every `STALL_S` that the brief tasks are making progress."""
         if not self._is_hurrying:
             self._is_hurrying = True
             self._services.side.wake()
 
     def _watch(self) -> None:
-        """The time of some task is limited from now on."""
+        """Make the side thread start checking timeouts."""
         with self._lock:
             was_watching, self._is_watching = self._is_watching, True
         if not was_watching:
             self._services.side.wake()
 
     def _end(self, thread: TaskThread) -> NumberedTask | None:
-        """The result was handed over. After a brief task the next that is brief, so that a row of them goes on without a pause."""
+        """Finish a task. If both it and the next task are brief, try to take that one without flushing results."""
         with self._lock:
             self._table.numbers[thread.row] = 0
             was_brief = thread.is_brief
@@ -260,7 +265,7 @@ class ThreadsForm:
         self._note_idle()
 
     def _calm(self, thread: TaskThread) -> None:
-        """It is not about to be back for the next brief task."""
+        """Stop counting the thread's task as brief, so that no task waits for this thread."""
         self._brief -= thread.is_brief
         thread.is_brief = False
 

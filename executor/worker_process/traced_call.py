@@ -1,4 +1,7 @@
-"""A run as a span of OpenTelemetry, if its submit was in one and this process uses it: what the handlers' modules set up exports it."""
+"""Wraps a run in an OpenTelemetry span, if its submit was traced and this process has loaded OpenTelemetry.
+
+The handler modules are responsible for setting up an exporter.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from quorate.executor.worker_process.calls import HandlerCall
 
 
 def traced(call: HandlerCall, task: Sequence[Any]) -> Callable[..., Any]:
-    """The function of `call`, to be called for this task. `task`: the fields of an `executor.Task`."""
+    """Return the function of `call`, wrapped in a span if needed. `task` holds the fields of an `executor.Task`."""
     if not (task[-2] and traces.is_loaded()):
         return call.function
     _, key, attempt, name, *_, trace, _ = task
@@ -40,5 +43,6 @@ def traced(call: HandlerCall, task: Sequence[Any]) -> Callable[..., Any]:
         with span():
             return call.function(*args, **kwargs)
 
-    # A coroutine has a context of its own anyway. An interrupt that comes while a span is left must not leave the next task in it.
+    # Use a copy of the context, so that an interrupt while the span is closing cannot leave the next task inside it. A
+    # coroutine already has its own context.
     return run_async if call.is_async else partial(copy_context().run, run)
