@@ -1,1 +1,1 @@
-"""What an application holds: `Client` and `AsyncClient` drive one conversation with the nodes."""
+"""The client library. `Client` and `AsyncClient` share the protocol logic in `conversation.py`."""

@@ -1,4 +1,4 @@
-"""What a client shows a guarded API: a token, a certificate, and by what it knows the nodes (shell)."""
+"""A client's API credentials: its token, its certificate and the certificate authority that it trusts (shell)."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 
 
 def api_access(token: str, ca: str | Path, certificate: str | Path) -> Access | None:
-    """Each as it is given, or else from the environment; None: there is nothing to show. Raises `SettingsError`."""
+    """Return the credentials from the arguments or the environment, if any. Raises `SettingsError`."""
     token = token or os.environ.get("QUORATE_TOKEN", "").strip()
     ca = ca or os.environ.get("QUORATE_CA", "")
     certificate = certificate or os.environ.get("QUORATE_CERTIFICATE", "")
     if not (token or ca or certificate):
         return None
-    from quorate.executor.errors import ExecutorError  # most clients need none of it
+    from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
     from quorate.executor.remote_workers.access import Access
 
     access = Access(

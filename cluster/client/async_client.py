@@ -196,7 +196,7 @@ class AsyncClient:
         try:
             return [answer for answers in await asyncio.gather(*calls) for answer in answers]
         finally:
-            for call in calls:  # where one failed, the rest is not sent
+            for call in calls:  # if one call has failed, the remaining ones are not sent
                 call.cancel()
 
     async def reserve(self, count: int, timeout_s: float | None = None) -> list[int]:
@@ -372,7 +372,7 @@ class AsyncClient:
     async def _pages(
         self, ask: Callable[[Cursor], Steps[Page]], first: Cursor, following: Callable[[Page], Cursor]
     ) -> AsyncIterator[Page]:
-        """Until the `following` cursor is empty."""
+        """Yield pages, starting at `first`, until `following` returns an empty cursor."""
         cursor = first
         while True:
             page = await self._run(ask(cursor))

@@ -1,4 +1,4 @@
-"""What one call carries: many tasks or keys are cut into calls that a node answers soon and a message holds (pure)."""
+"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly (pure)."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.task import NewTask
 
-CALLS_AT_ONCE = 3  # of one submit of many: one is made, one is on its way, one is answered
-KEYS_BLOCK = 64  # one trip through Raft for so many single submits; what is left at the end is never used
+CALLS_AT_ONCE = 3  # per bulk submit: one being built, one in transit and one being answered
+KEYS_BLOCK = 64  # keys reserved per Raft round trip; leftover keys are never used
 
 
 def key_parts(keys: Sequence[int]) -> list[list[int]]:
@@ -16,12 +16,15 @@ def key_parts(keys: Sequence[int]) -> list[list[int]]:
 
 
 def submit_parts(tasks: Sequence[NewTask]) -> list[Sequence[NewTask]]:
-    """What several calls at a time may carry: while a node works on one, the next is made."""
+    """Split tasks into parts for concurrent calls, so that one is built while a node processes another."""
     return [tasks[start : start + wire.TASKS_MAX] for start in range(0, len(tasks), wire.TASKS_MAX)]
 
 
 def fitting(tasks: Sequence[NewTask], places: Sequence[int]) -> list[int]:
-    """As many of `places` as one message carries, at least one; a quarter is left for names and frames."""
+    """Return the leading indexes from `places` whose tasks fit in one message, at least one.
+
+    A quarter of the message is left for names and framing.
+    """
     room_bytes = wire.MESSAGE_BYTES_MAX * 3 // 4
     chosen: list[int] = []
     for place in places[: wire.TASKS_MAX]:

@@ -1,4 +1,4 @@
-"""Who asks, for the record of who changed what, and by which clock. It is what this machine says, not a proof."""
+"""The caller's identity and time zone, as this machine reports them. The identity is not authenticated."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ import getpass
 import socket
 from datetime import datetime
 
-NO_NAME = (KeyError, OSError, ImportError)  # no entry for this user id, as in some containers; Windows has no such list
+NO_NAME = (KeyError, OSError, ImportError)  # some containers have no passwd entry for the user; Windows has no `pwd`
 
 
 def utc_offset_s() -> int:
-    """How far the clock that people see here is ahead of UTC."""
+    """Return the UTC offset of the local time zone."""
     offset = datetime.now().astimezone().utcoffset()
     return 0 if offset is None else int(offset.total_seconds())
 
 
 def caller() -> str:
-    """user@host."""
+    """Return `user@host`, which is recorded with an operator's changes."""
     try:
         user = getpass.getuser()
     except NO_NAME:

@@ -41,7 +41,7 @@ from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Sub
 from quorate.executor import Context, decode_value
 from quorate.executor.waiting import waiting_for_tasks
 
-P = ParamSpec("P")  # of a handler
+P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")
 
 
@@ -384,7 +384,7 @@ class Client(Administration):
         return decode_value(self._wait(self._talk.result(key, timeout_s)))
 
     def _wait(self, steps: Steps[Value]) -> Value:
-        """For other tasks: a handler that does so gives its place away meanwhile."""
+        """Run steps that wait for tasks. If the caller is a handler, its worker slot is released meanwhile."""
         with waiting_for_tasks():
             return self._run(steps)
 

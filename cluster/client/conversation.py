@@ -1,9 +1,9 @@
-"""What a client says to which node, as generators: they yield `Ask` and `Pause` and are sent the answers.
+"""The client protocol, as generators that yield `Ask` and `Pause` steps and receive the responses.
 
-The blocking and the asyncio client drive the same steps, so that retry, rotation and key blocks exist
-once and are tested without a clock. A node that does not answer, or says that it cannot tell, is left for the next one; after a full
-round the steps pause, longer each round, until the caller's deadline. Keys are drawn before a task is
-sent: repeating an unanswered submit is then the same task.
+The blocking and asyncio clients drive the same steps, so retries, failover and key blocks are implemented once and
+tested without a clock. If a node is unavailable, the next one is tried. After each full round, the steps pause with
+exponential backoff, until the caller's deadline. Keys are reserved before a task is sent, so repeating an unanswered
+submit does not create a second task.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Subm
 from quorate.executor.errors import ValueLost
 from quorate.executor.payload import lost_value
 
-ATTEMPT_S = 5.0  # one node's chance to answer; longer than an election, so a healthy node is not left in vain
+ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
 WAIT_SLICE_S = 5.0  # as in the server
-WAIT_AGAIN_S = 0.2  # at a node where others wait already
-BLOCK_SHOULD_LAST_S = 1.0  # all submits of a client wait while one draws keys
-STARTING_S = 3.0  # so long a cluster that is being started may be away
+WAIT_AGAIN_S = 0.2  # pause after a node had too many waiting calls to block
+BLOCK_SHOULD_LAST_S = 1.0  # a client's submits all stall while it reserves keys
+STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
 RESULT_PAUSE_S = 0.05  # the mark is replicated faster than the result is read back from Kafka
@@ -55,13 +55,11 @@ class Pause:
 
 
 Answer = TypeVar("Answer")
-Steps = Generator[Ask | Pause, Any, Answer]  # what they come to
+Steps = Generator[Ask | Pause, Any, Answer]  # returns an `Answer`
 
 
 class Conversation:
-    """One client's memory: which node answered last, and the keys drawn but not used. `clock` is monotonic
-    seconds.
-    """
+    """One client's protocol state: the current node and the unused reserved keys. `clock` returns monotonic seconds."""
 
     def __init__(self, addresses: Sequence[str], *, keys_block: int, clock: Callable[[], float]) -> None:
         self.addresses = tuple(addresses)
@@ -75,9 +73,11 @@ class Conversation:
     def submit(
         self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None] | None = None
     ) -> Steps[list[Submitted]]:
-        """Answers in the given order; tasks without a key get one first, and `told` hears all keys. Answers with code
-        "unavailable" are repeated until the deadline, then left in the list; those with "resource-exhausted"
-        are left at once. Raises `Unavailable`, `Refused`.
+        """Submit tasks and return their answers in order. Raises `Unavailable` or `Refused`.
+
+        Tasks without a key get one first, and `told` is then called with all keys. Tasks that are answered with
+        "unavailable" are retried until the deadline, and then returned with that code. Those answered with
+        "resource-exhausted" are not retried.
         """
         deadline = self.clock() + timeout_s
         fresh = iter((yield from self._draw(sum(not task.key for task in tasks), deadline)))
@@ -100,7 +100,7 @@ class Conversation:
                 done = set(batch)
                 open_places = [place for place in open_places if place not in done]
                 continue
-            except Unavailable as error:  # they may be stored: to submit them again the caller needs their keys
+            except Unavailable as error:  # they may be stored, so the caller needs their keys for a retry
                 for place in open_places:
                     answers[place] = Submitted(key=keys[place], error=str(error), code="unavailable")
                 break
@@ -114,7 +114,7 @@ class Conversation:
             done = set(batch) - repeat
             open_places = [place for place in open_places if place not in done]
             if repeat:
-                self._rotate()  # first: a node may take all the time for its "no", and the next call must not begin there
+                self._rotate()  # before the deadline check, so that the next call does not start at a slow node
                 if self.clock() + pause_s >= deadline:
                     break
                 yield Pause(pause_s=pause_s)
@@ -134,20 +134,20 @@ class Conversation:
         return statuses
 
     def wait(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
-        """Ends when all are executed. Raises `WaitTimeout`, or `Unavailable` when no node could be asked."""
+        """Wait until all tasks have finished. Raises `WaitTimeout`, or `Unavailable` if no node responds."""
         deadline = self.clock() + timeout_s
         still_open = list(dict.fromkeys(keys))
         while still_open:
             part = still_open[: wire.TASKS_MAX]
             left_s = max(deadline - self.clock(), 0.0)
             request = pb.WaitRequest(keys=part, timeout_s=min(left_s, WAIT_SLICE_S))
-            # The call may outlive the deadline a little: the node's answer says more than our time-out.
+            # The call may outlive the deadline a little: the node's answer is more informative than a timeout.
             asked = self.clock()
             response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
             if len(response.open_keys) == len(part):
-                self._rotate()  # a node that is cut off hears of no end
+                self._rotate()  # a partitioned node does not learn that tasks have finished
             still_open = list(response.open_keys) + still_open[len(part) :]
-            if response.open_keys and self.clock() - asked < request.timeout_s / 2:  # too many wait there
+            if response.open_keys and self.clock() - asked < request.timeout_s / 2:  # the node is too busy to block
                 yield Pause(pause_s=min(WAIT_AGAIN_S, max(0.0, deadline - self.clock())))
             if still_open and self.clock() >= deadline:
                 named = ", ".join(str(key) for key in still_open[:KEYS_NAMED_MAX])
@@ -158,7 +158,10 @@ class Conversation:
                 )
 
     def cancel(self, keys: Sequence[int], is_forced: bool, timeout_s: float) -> Steps[list[Cancellation]]:
-        """In the given order. What a node is not sure of is asked again until the deadline. Raises `Unavailable`."""
+        """Cancel tasks and return the answers in order. Raises `Unavailable`.
+
+        Tasks that are answered with `UNSURE` are retried until the deadline.
+        """
         deadline = self.clock() + timeout_s
         answers: dict[int, Cancellation] = {}
         for part in key_parts(list(dict.fromkeys(keys))):
@@ -178,7 +181,7 @@ class Conversation:
         return [answers[key] for key in keys]
 
     def result(self, key: int, timeout_s: float) -> Steps[bytes]:
-        """The encoded value. Raises `TaskDead`, `ResultGone`, `WaitTimeout`, `Unavailable`."""
+        """Wait for a task's encoded result. Raises `TaskDead`, `ResultGone`, `WaitTimeout` or `Unavailable`."""
         deadline = self.clock() + timeout_s
         yield from self.wait([key], timeout_s)
         grace_end = max(deadline, self.clock() + 1.0)
@@ -200,7 +203,7 @@ class Conversation:
                     )
                 return status.result
             gone += status.is_result_gone
-            if gone == len(self.addresses):  # a node that was started later knows less than another
+            if gone == len(self.addresses):  # ask every node: one that started later may have fewer results
                 raise ResultGone(
                     f"task {key} succeeded, but its result has expired: results are kept for the nodes' --result-ttl-s"
                 )
@@ -210,11 +213,11 @@ class Conversation:
             yield Pause(pause_s=RESULT_PAUSE_S)
 
     def forget_keys(self) -> None:
-        """Those that were drawn belong to another process now."""
+        """Discard the reserved keys, which belong to another process or cluster."""
         self._keys = deque()
 
     def draw(self, count: int, timeout_s: float) -> Steps[list[int]]:
-        """So many fresh keys."""
+        """Return `count` unused keys, reserving more if necessary."""
         return (yield from self._draw(count, self.clock() + timeout_s))
 
     def _draw(self, count: int, deadline: float) -> Steps[list[int]]:
@@ -232,7 +235,7 @@ class Conversation:
         return drawn
 
     def _block_of_now(self) -> int:
-        """A block that is used up within a second was too small: the next is twice as large. What is left at the end is never used."""
+        """Return the size of the next key block, which doubles if the previous block lasted less than a second."""
         now = self.clock()
         is_fast = self._keys_drawn_s is not None and now - self._keys_drawn_s < BLOCK_SHOULD_LAST_S
         self._keys_block = min(self._keys_block * 2, wire.KEYS_MAX) if is_fast else self._keys_block
@@ -240,9 +243,10 @@ class Conversation:
         return self._keys_block
 
     def call(self, method: str, request: Any, deadline: float, *, attempt_s: float = ATTEMPT_S) -> Steps[Any]:
-        """The answer of the first node that gives one before `deadline`. Raises `Unavailable`, `Refused`, `Exhausted`.
+        """Return the first response from any node before `deadline`. Raises `Unavailable`, `Refused` or `Exhausted`.
 
-        Where no node ever answered and nobody listens, the addresses are wrong or nothing runs: that is said sooner.
+        If no node has ever responded and every connection is refused, the call fails after `STARTING_S`, because the
+        addresses are wrong or the cluster is not running.
         """
         pause_s, failures, nobody, began = PAUSE_FIRST_S, 0, 0, self.clock()
         last: Unavailable | None = None
@@ -255,7 +259,7 @@ class Conversation:
                 return answer
             except Unavailable as error:
                 nobody += isinstance(error, NobodyThere)
-                if last is None or self.clock() < deadline:  # one that our deadline cut off says nothing
+                if last is None or self.clock() < deadline:  # an error caused by our own deadline is uninformative
                     last = error
             self._rotate()
             failures += 1

@@ -1,7 +1,7 @@
-"""How a client follows many tasks at once: how far they are, that all have ended, results as they come (pure: steps of the conversation).
+"""Tracks a group of tasks: their progress, completion and results (pure: steps of the conversation).
 
-A node counts by sets, so that a question about a hundred thousand tasks costs it some milliseconds and the wire some numbers, and the
-next one is about those that are left.
+Nodes count with set operations, so a query about 100,000 tasks takes a few milliseconds and a few numbers on the wire.
+While waiting, each query covers only the tasks that are still unfinished.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, Tas
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
 from quorate.executor.payload import lost_value
 
-LOOK_SHARE = 0.1  # of the time waited so far: who waits a minute looks every six seconds at first ..
-LOOK_MIN_S, LOOK_MAX_S = 0.02, 0.5  # .. and no less often than this
+LOOK_SHARE = 0.1  # the poll interval, as a share of the time waited so far
+LOOK_MIN_S, LOOK_MAX_S = 0.02, 0.5  # bounds of the poll interval
 RESULTS_AT_ONCE = 256
 
 Runs = list[int]  # keys as in `key_runs.py`
@@ -27,7 +27,7 @@ Runs = list[int]  # keys as in `key_runs.py`
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ended:
-    """`result`: encoded. `error`: why there is none."""
+    """A finished task with its encoded `result`, or the `error` that explains why it has none."""
 
     key: int
     state: TaskState
@@ -39,7 +39,7 @@ FINAL = frozenset({TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskStat
 
 
 class Left:
-    """Tasks whose end was not told yet: those that are open, and those that have ended meanwhile. `began`: when it was first asked."""
+    """The tasks that have not been reported yet, either `open` or `ended`. `began` is when the iteration started."""
 
     def __init__(self, keys: Sequence[int], began: float) -> None:
         self.open, self.began = set(keys), began
@@ -63,7 +63,7 @@ class GroupFollower:
         return counts
 
     def wait(self, timeout_s: float) -> Steps[TaskCounts]:
-        """Until all have ended. Raises `WaitTimeout`, `Unavailable`."""
+        """Wait until all tasks have finished. Raises `WaitTimeout` or `Unavailable`."""
         began = self.now()
         ended, left = TaskCounts(), self._all
         while True:
@@ -74,7 +74,7 @@ class GroupFollower:
             yield from self._pause(began, timeout_s, counts.total - counts.finished)
 
     def next_ended(self, left: Left, timeout_s: float) -> Steps[list[Ended]]:
-        """Some of `left` that have ended, and their results; they are taken out of it. Raises as `wait`."""
+        """Wait for some tasks in `left` to finish, remove them and return their outcomes. Raises as `wait` does."""
         while True:
             if not left.ended:
                 _, parts = yield from self._ask(_parts(left.open), left.began + timeout_s + 1.0)
@@ -85,7 +85,7 @@ class GroupFollower:
             for status in (yield from self._statuses(asked, left.began + timeout_s + 1.0)):
                 is_without_result = status.result is None and not status.is_result_gone
                 if status.state not in FINAL or (status.state is TaskState.DONE and is_without_result):
-                    left.open.add(status.key)  # this node has not heard yet what another one said, or has no result yet
+                    left.open.add(status.key)  # this node lags behind, or has no result yet
                 else:
                     told.append((yield from self._end(status)))
             if told:
@@ -93,7 +93,7 @@ class GroupFollower:
             yield from self._pause(left.began, timeout_s, len(left.open))
 
     def _ask(self, parts: Sequence[Runs], deadline: float) -> Steps[tuple[TaskCounts, list[Runs]]]:
-        """A call for each part -> and those that have not ended."""
+        """Send one request per part, and return the total counts and the unfinished keys."""
         counts: TaskCounts = TaskCounts()
         left: list[Runs] = []
         for runs in parts:
@@ -114,7 +114,7 @@ class GroupFollower:
         yield Pause(pause_s=min(pause_s, timeout_s - waited_s))
 
     def _statuses(self, keys: Sequence[int], deadline: float) -> Steps[list[TaskStatus]]:
-        """With results. Large ones do not fit one message: then half as many are asked for."""
+        """Fetch statuses with results, halving the request if the results do not fit in one message."""
         if not keys:
             return []
         try:
@@ -129,7 +129,7 @@ class GroupFollower:
     def _end(self, status: TaskStatus) -> Steps[Ended]:
         key, state = status.key, status.state
         match state:
-            case TaskState.DONE if status.is_result_gone:  # here; another node may have it
+            case TaskState.DONE if status.is_result_gone:  # another node may still have the result
                 try:
                     return Ended(key=key, state=state, result=(yield from self._talk.result(key, 1.0)))
                 except (ResultGone, WaitTimeout) as error:

@@ -15,7 +15,7 @@ TIMEOUT_S = 30.0
 
 
 class Calls(Protocol):
-    """What handles ask of their client."""
+    """The client methods that handles use."""
 
     def status(self, key: int) -> TaskStatus: ...
     def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
@@ -35,7 +35,7 @@ class AsyncCalls(Protocol):
 AnyClient = TypeVar("AnyClient")
 AnyHandle = TypeVar("AnyHandle")
 Awaited = TypeVar("Awaited")
-if TYPE_CHECKING:  # with a default, so that `TaskHandle` alone goes on to be a type
+if TYPE_CHECKING:  # the default keeps a bare `TaskHandle` valid as a type
     from typing_extensions import TypeVar as TypeVarWithDefault
 
     Returned = TypeVarWithDefault("Returned", covariant=True, default=Any)
@@ -44,7 +44,7 @@ else:
 
 
 class _Handle(Generic[AnyClient, Returned]):
-    """`is_new` False: its `unique` value had a task already, and this is it."""
+    """Base class of the task handles."""
 
     __slots__ = ("_client", "is_new", "key")
 
@@ -178,7 +178,7 @@ class Finished:
 
 
 class _Group(Sequence[AnyHandle]):
-    """The handles in the order in which the tasks were given; each is made when it is asked for."""
+    """A sequence of handles in submission order. Each handle is created on access."""
 
     def __init__(self, keys: Sequence[int], following: GroupFollower, handle: Callable[[int], AnyHandle]) -> None:
         self.keys = tuple(keys)

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
 
-WITHIN_S = 10.0  # the lease is over by then
+WITHIN_S = 10.0  # the lease has expired by then
 ATTEMPT_S = 5.0
-AGAIN_S = 0.1  # the node that was asked may hear of the lost link a moment later
+AGAIN_S = 0.1  # the other node may notice the lost connection a moment later
 
 
 def main(words: Sequence[str]) -> int:

@@ -1,9 +1,9 @@
-"""The clients of this process: what concerns them all at once (shell).
+"""The registry of this process's clients, which resets them after a fork (shell).
 
-A client that was used before `os.fork` goes on in both processes: the child draws keys and opens connections of its own. Without that,
-parent and child submit different tasks under the same keys, and two records of one key are one task: so it would be with
-`multiprocessing`, and with `gunicorn --preload`. What the child inherits of gRPC is kept and not used: to close it there could end the
-parent's calls.
+A client that was created before `os.fork` works in both processes, because the child reserves its own keys and opens
+its own connections. Otherwise, as with `multiprocessing` or `gunicorn --preload`, parent and child would submit
+different tasks under the same keys, and these would count as one task. The child keeps the inherited gRPC channels but
+never uses them, because closing them could abort the parent's calls.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from quorate.cluster.client.transport import Transport
 
 class Movable(Protocol):
     def move(self, transport: Transport | None = None) -> Transport:
-        """Goes on over this transport, or a new one; -> the one before. Keys that were drawn belong to the cluster behind that one."""
+        """Switch to `transport` or a new one, discard the reserved keys, and return the previous transport."""
 
 
 clients: WeakSet[Movable] = WeakSet()
-inherited: list[Transport] = []  # of the processes before this one, as long as it lives
+inherited: list[Transport] = []  # transports of parent processes, kept alive until exit
 
 
 def _begin_in_child() -> None:

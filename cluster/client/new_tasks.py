@@ -1,4 +1,4 @@
-"""A call of a handler -> the task that is submitted (pure)."""
+"""Builds a `NewTask` from a handler, its arguments and task options (pure)."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ class TaskOptions(SharedOptions, total=False):
     key: int
 
 
-SUBMIT_KEYWORDS = frozenset(  # of `Client.submit` with the name of a handler
+SUBMIT_KEYWORDS = frozenset(  # the options that `Client.submit` accepts with a handler's name
     {"kind", "unique", "unique_for_s", "guarantee", "delay_s", "at", "when_due", "expires_s"}
 )
 
 
 def handler_name(handler: HandlerOrName) -> str:
-    """Of a handler that is given by its name or as the function itself. Raises `Refused` for a function that is none."""
+    """Return the name of a handler given by name or as a function. Raises `Refused` for any other function."""
     return handler if isinstance(handler, str) else _declared(handler).name
 
 
@@ -88,7 +88,7 @@ def new_task(
 def new_tasks(
     handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
 ) -> list[NewTask]:
-    """Build one task for each element of `arguments`. Raises `Refused` for an option that would merge them into one task."""
+    """Build one task per element of `arguments`. Raises `Refused` for an option that would merge them into one."""
     tasks = [new_task(handler, one, **options) for one in arguments]
     if len(tasks) > 1 and (tasks[0].unique or tasks[0].key):
         option = "unique" if tasks[0].unique else "key"
@@ -100,8 +100,11 @@ def new_tasks(
 
 
 def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keywords: dict[str, Any]) -> NewTask:
-    """What `Client.submit` was given. With the name of a handler options stand among its keywords; with the function itself all are its
-    own. None: it may be given by keyword."""
+    """Build a task from the arguments of `Client.submit`.
+
+    If the handler is given by name, `keywords` may include task options. If it is a function, all keywords go to it. If
+    `handler` is None, it is taken from the keyword "handler".
+    """
     handler = keywords.pop("handler", "") if handler is None else handler
     if isinstance(handler, str):
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
@@ -126,13 +129,13 @@ def call_task(
     unsure: tuple[str, ...] = (),
     **fields: Any,
 ) -> NewTask:
-    """As `new_task`, for positional and keyword arguments together; the other `fields` are those of `NewTask`."""
+    """Build a task from both positional and keyword arguments. `fields` are further fields of `NewTask`."""
     module = ""
     if not isinstance(handler, str):
         _, handler, _, module = _declared(handler)
     if unknown := fields.keys() - OPTIONS:
         raise Refused(_no_option(min(unknown)))
-    for name, value in fields.items():  # here, as single submits share a call: a wrong one must not fail the others
+    for name, value in fields.items():  # checked here, so that one invalid task cannot fail a whole batch
         is_duration = name.endswith("_s")
         if not isinstance(value, (int, float) if is_duration else str):
             raise Refused(f"{name}={value!r}: expected {'seconds as a number' if is_duration else 'text'}")
@@ -166,6 +169,6 @@ def _declared(handler: object) -> DeclaredFunction:
 
 
 def with_last_signature(function: F) -> F:
-    """Help, editors and `inspect` show what the last overload says; the function itself sorts its keywords."""
+    """Make `help`, editors and `inspect` show the signature of the function's last overload."""
     function.__signature__ = inspect.signature(get_overloads(function)[-1])  # type: ignore[attr-defined]
     return function

@@ -1,4 +1,4 @@
-"""What an operator asks nodes and tells them, as steps of the conversation. The calls stand in the table of `rpc/operator_calls.py`."""
+"""The operator calls, as steps of the conversation. `rpc/operator_calls.py` defines the calls."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ from quorate.cluster.values.views import (
     TaskFilter,
 )
 
-VIEW_S = 2.0  # a dead host must not hold up the list of the living
+VIEW_S = 2.0  # a dead host must not hold up the other nodes' reports
 DEAD_TASKS_A_CALL = 200
 
 Answer = TypeVar("Answer")
 
 
 class OperatorConversation(Conversation):
-    """A conversation in which also these questions may be asked."""
+    """A `Conversation` that also supports the operator calls."""
 
     def ask(self, name: str, timeout_s: float, /, **fields: Any) -> Steps[Answer]:
-        """The first node that answers. `fields`: of the request. Raises `Refused`, `Unavailable`."""
+        """Return the first answer from any node to a request with `fields`. Raises `Refused` or `Unavailable`."""
         call, deadline = CALLS[name], self.clock() + timeout_s
         request, attempt_s = request_of(call, fields), call.attempt_s or ATTEMPT_S
         response = yield from self.call(name, request, deadline, attempt_s=attempt_s)
@@ -45,7 +45,7 @@ class OperatorConversation(Conversation):
         return answer
 
     def ask_each(self, name: str, /, **fields: Any) -> Steps[list[Answer]]:
-        """All nodes that answer. Raises `Refused` when those that do all refuse."""
+        """Return the answers of all responding nodes. Raises `Refused` if they all refuse."""
         call = CALLS[name]
         request, answers = request_of(call, fields), list[Answer]()
         refused: Refused | None = None
@@ -63,7 +63,7 @@ class OperatorConversation(Conversation):
         return answers
 
     def machines(self) -> Steps[list[MachineView]]:
-        """Of all nodes that answer, with their clocks as at the moment of the first answer."""
+        """Return the reports of all responding nodes, with their clocks adjusted to the time of the first response."""
         call, answers, first_s = CALLS["Machine"], list[MachineView](), None
         for address in self.addresses:
             ask = Ask(address=address, method="Machine", request=call.request(), timeout_s=call.attempt_s or VIEW_S)
@@ -75,44 +75,42 @@ class OperatorConversation(Conversation):
         return answers
 
     def change_limit(self, verb: str, subject: str, value: int | None, who: str, timeout_s: float) -> Steps[LimitsView]:
-        """What is in force afterwards."""
+        """Apply a change and return the limits that are then in effect."""
         return self.ask("ChangeLimit", timeout_s, verb=verb, subject=subject, value=value, who=who)
 
     def rename_handler(self, old: str, new: str, who: str, timeout_s: float) -> Steps[HandlersView]:
-        """`new` "": not any more."""
+        """Rename a handler, or remove the rename if `new` is empty."""
         return self.ask("RenameHandler", timeout_s, old=old, new=new, who=who)
 
     def free_unique(self, value: str, who: str, timeout_s: float) -> Steps[int]:
-        """The key that had it, or 0."""
+        """Free a unique value and return the key of the task that had it, or 0."""
         return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
     def dead(self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float) -> Steps[DeadPage]:
-        """From `cursor` on."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_A_CALL}
         return self.ask("Dead", timeout_s, with_arguments=with_arguments, **fields)
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
-        """From `cursor` on: repeating it where no answer came is safe."""
+        """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_A_CALL}
         return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:
-        """From `cursor` on."""
         return self.ask("History", timeout_s, filter=chosen, cursor=cursor, limit=limit)
 
     def explain(self, key: int, utc_offset_s: int, timeout_s: float) -> Steps[ExplainView]:
-        """By the node that has the task in hand, if there is one that answers."""
+        """Return a task's explanation, from the node that holds the task if that node responds."""
         view: ExplainView = yield from self.ask("Explain", timeout_s, key=key, utc_offset_s=utc_offset_s)
         if view.ask:
             call = CALLS["Explain"]
             request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
-            with suppress(Unavailable, Refused):  # it may be reached by another address than it knows
+            with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
                 response = yield Ask(address=view.ask, method="Explain", request=request, timeout_s=VIEW_S)
                 view = value_of(call, response)
         return view
 
     def output(self, key: int) -> Steps[OutputView | None]:
-        """Of the node that keeps it, or None. Raises `Unavailable` when no node answers."""
+        """Return a task's output from any node that has it, or None. Raises `Unavailable` if no node responds."""
         answers: list[OutputView | None] = yield from self.ask_each("Output", key=key)
         if not answers:
             raise Unavailable("no node is available: check the addresses, or try again later")
@@ -121,20 +119,20 @@ class OperatorConversation(Conversation):
     def resolve_doubts(
         self, keys: Sequence[int], decision: str, who: str, timeout_s: float
     ) -> Steps[list[ResolvedView]]:
-        """An answer for each key. Raises `Refused`, `Unavailable`."""
+        """Apply a decision and return one answer per key. Raises `Refused` or `Unavailable`."""
         views: list[ResolvedView] = []
         for part in key_parts(keys):
             views += yield from self.ask("ResolveDoubts", timeout_s, keys=part, decision=decision, who=who)
         return views
 
     def change_schedule(self, verb: str, name: str, who: str, timeout_s: float) -> Steps[int]:
-        """The key of the task that "run" has made, else 0. Raises `Refused`, `Unavailable`."""
+        """Change a schedule. Return the new task's key for "run", otherwise 0. Raises `Refused` or `Unavailable`."""
         [key] = (yield from self.draw(1, timeout_s)) if verb == "run" else [0]
         yield from self.ask("ChangeSchedule", timeout_s, verb=verb, name=name, who=who, key=key)
         return key
 
     def schedules(self, names: Sequence[str], coming: int, timeout_s: float) -> Steps[list[ScheduleView]]:
-        """All, or those of `names` that are there, by name; with so many coming fire times of each."""
+        """Return the named schedules, or all of them, sorted by name and each with its next `coming` fire times."""
         found, after = list[ScheduleView](), ""
         while True:
             page: SchedulesPage = yield from self.ask("Schedules", timeout_s, names=names, after=after, coming=coming)

@@ -14,7 +14,7 @@ from quorate.cluster.values.views import ScheduleView
 from quorate.executor import PayloadError, encode_arguments
 
 Handle = TypeVar("Handle")
-COMING = 5  # fire times told of a schedule
+COMING = 5  # upcoming fire times listed per schedule
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -68,7 +68,7 @@ def new_schedule(
 
 
 class _Calls(Generic[Handle]):
-    """`run` carries out steps of the conversation `talk`; `handle` makes one of a key; `caller` says who asks."""
+    """Base class of the schedule calls. `run` executes steps of `talk`, and `handle` turns a key into a handle."""
 
     def __init__(
         self,
@@ -274,7 +274,7 @@ class AsyncScheduleCalls(_Calls[Handle]):
 
 
 def _whole_ms(value_s: float, what: str) -> int:
-    """Raises `Refused` for what is no duration."""
+    """Convert seconds to milliseconds. Raises `Refused` for an invalid duration."""
     if not 0 <= value_s < 1e11:
         raise Refused(f"{what} is {value_s!r}: expected a non-negative number of seconds")
     return round(value_s * 1000)

@@ -1,9 +1,12 @@
-"""Single submits of many callers as few calls: while one call is on the wire, callers that come meanwhile join the next (shell).
+"""Batches concurrent single submits: callers that arrive while a request is in flight share the next one (shell).
 
-A call costs both ends about a millisecond of threads waking one another, a task within it a few microseconds. So a thousand single submits
-a second would fill a node, and a hundred calls of ten do not. No call waits for others: a lone caller's call leaves at once.
-Callers bring their own thread: one of those that wait carries the call for all, then the newest does, as it has the most time left. Each
-leaves when its own time is over, and is told the key of its task if it may be stored.
+A request costs both ends about a millisecond of thread wakeups, but each task in it only a few microseconds. Without
+batching, a thousand submits per second would saturate a node. No request waits for more callers, so a lone submit is
+sent immediately.
+
+There is no background thread. One caller *carries* the batch, which means that it sends it for all. The newest waiting
+caller carries the next batch, because it has the most time left. Each caller returns at its own deadline, with its
+task's key if the task may have been stored.
 """
 
 from __future__ import annotations
@@ -18,12 +21,12 @@ from typing import Protocol
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import NewTask, Submitted
 
-GATHERED_TASKS_MAX = 1000  # one message
-CARRIER_S = 0.1  # its answer says more than our time-out
+GATHERED_TASKS_MAX = 1000  # the limit of one message
+CARRIER_S = 0.1  # extra wait, because the carrier's answer is more informative than a timeout
 
 
 class SendBatch(Protocol):
-    """Answers each task. `told` is called with their keys, before they are sent."""
+    """Sends tasks and returns one answer per task. `told` is called with their keys before they are sent."""
 
     def __call__(
         self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None]
@@ -43,13 +46,13 @@ class _Caller:
         self.task, self.key = task, task.key
         self.until = time.monotonic() + timeout_s
         self.answer: Submitted | None = None
-        self.carries = False  # it is its turn
+        self.carries = False  # whether this caller is to send the next batch
         self.baton = threading.Lock()  # released when there is an answer, or when it is this caller's turn to carry
         self.baton.acquire()
 
 
 class SubmitBatcher:
-    """For threads. What `send` raises is told to all who were in that call."""
+    """Batches the submits of threads. A `QuorateError` from `send` becomes the answer of every caller in the batch."""
 
     def __init__(self, send: SendBatch, timeout_s: float) -> None:
         self._send, self._timeout_s = send, timeout_s
@@ -69,7 +72,7 @@ class SubmitBatcher:
                 return mine.answer or _too_late(mine.key)
             if mine.answer is None:
                 self._carry(mine)
-        except BaseException:  # a signal's handler raised: the next must not wait for this caller
+        except BaseException:  # such as from a signal handler; other callers must not wait for this one
             self._leave(mine)
             raise
         assert mine.answer is not None
@@ -87,7 +90,7 @@ class SubmitBatcher:
             appointed.baton.release()
 
     def _appoint(self) -> _Caller | None:
-        """Under the lock."""
+        """Choose the newest waiting caller to carry the next batch. The lock must be held."""
         appointed = self._waiting[-1] if self._waiting else None
         self._on_the_wire = appointed is not None
         if appointed is not None:
@@ -95,7 +98,7 @@ class SubmitBatcher:
         return appointed
 
     def _carry(self, mine: _Caller) -> None:
-        with self._lock:  # `mine` is the last that waits: it came to an empty line, or was appointed
+        with self._lock:  # batch from the end: `mine` was the newest caller when it became the carrier
             batch, self._waiting = self._waiting[-GATHERED_TASKS_MAX:], self._waiting[:-GATHERED_TASKS_MAX]
         cut_short = Submitted(
             key=0, error="the request that contained this task was interrupted: submit again", code="unavailable"
@@ -127,7 +130,7 @@ class _AsyncCaller:
 
 
 class AsyncSubmitBatcher:
-    """The same for one asyncio loop; a task of its own carries while callers wait."""
+    """Batches the submits of one event loop. A separate asyncio task sends the batches."""
 
     def __init__(self, send: AsyncSendBatch, timeout_s: float) -> None:
         self._send, self._timeout_s = send, timeout_s
@@ -148,7 +151,7 @@ class AsyncSubmitBatcher:
             return _too_late(mine.key)
 
     async def close(self) -> None:
-        """Callers that still wait are told that its call was cut short."""
+        """Stop sending, and cancel the callers that are still waiting."""
         if self._carrier is not None:
             self._carrier.cancel()
             await asyncio.gather(self._carrier, return_exceptions=True)
@@ -186,7 +189,11 @@ def _too_late(key: int) -> Submitted:
 
 
 def answer_of_error(error: Exception) -> Submitted:
-    """`submit_tasks` tells of full lanes in its answers. What is no error of ours comes from a value that cannot be sent."""
+    """Turn the error of a whole request into an answer for each of its tasks.
+
+    `Exhausted` does not occur here, because it is reported per task. Anything but a `QuorateError` comes from a value
+    that cannot be encoded.
+    """
     if isinstance(error, QuorateError):
         return Submitted(key=0, error=str(error), code="invalid" if isinstance(error, Refused) else "unavailable")
     return Submitted(key=0, error=f"a task in this request cannot be encoded: {error!r}", code="invalid")

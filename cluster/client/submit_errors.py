@@ -1,4 +1,4 @@
-"""What the answers to submits mean for the program that submitted: an error for each thing that it can do about it (pure)."""
+"""Turns the answers of failed submits into exceptions (pure)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ CALLER_DEPTH = 4  # frames up to the application's call of `submit`
 
 
 def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
-    """Raises `Refused`, `Exhausted` or `Unavailable` when an answer is an error, naming the first; with all `answers`."""
+    """Return `answers` if all succeeded, after issuing their warnings.
+
+    Otherwise raise `Refused`, `Exhausted` or `Unavailable` for the first failure, with all answers attached.
+    """
     for warning in {answer.warning for answer in answers if answer.warning}:
         warnings.warn(warning, RuntimeWarning, stacklevel=CALLER_DEPTH)
     failed = [(place, answer) for place, answer in enumerate(answers) if answer.error is not None]
@@ -33,7 +36,7 @@ def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
 
 
 def error_of(answer: Submitted, again: str = "") -> QuorateError:
-    """The class that says what to do about a task that was not stored. `again`: how the caller names the key of his next try."""
+    """Return the exception for a failed submit. `again` precedes the key in the message's hint on how to retry."""
     sentence = answer.error or ""
     match answer.code:
         case "unavailable" if answer.key:

@@ -1,4 +1,4 @@
-"""A submit as a span of OpenTelemetry, if the caller is in one: its tasks take it along, and their runs go on from it."""
+"""OpenTelemetry spans for submits. Tasks carry the trace context, so that their runs continue the trace."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.executor import traces
 
 
 class TracedSubmit(NamedTuple):
-    """`tasks`: as they are to be sent. `answered`: to be told what became of them."""
+    """The `tasks` to send, with their trace context, and a callback that records their answers in the span."""
 
     tasks: Sequence[NewTask]
     answered: Callable[[Sequence[Submitted]], None]
@@ -20,7 +20,7 @@ class TracedSubmit(NamedTuple):
 
 @contextmanager
 def traced_submit(tasks: Sequence[NewTask]) -> Iterator[TracedSubmit]:
-    """One span for all that are submitted at once."""
+    """Open one span for all tasks of a submit, if the caller is in a recorded trace."""
     if not (traces.is_recorded() and tasks):
         yield TracedSubmit(tasks, lambda answers: None)
         return

@@ -1,6 +1,6 @@
-"""By what clients reach a cluster (shell): gRPC and the clock of this machine, or what a test has put in their place.
+"""How clients reach a cluster: gRPC and the system clock, or a test's replacements for them (shell).
 
-The conversation says what is asked of whom. A transport carries it there, and waits where the conversation pauses.
+The conversation decides what to send to which node. A transport sends it, and sleeps when the conversation pauses.
 """
 
 from __future__ import annotations
@@ -22,8 +22,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transport:
-    """Of one client. `call(address, method, request, timeout_s)` raises as `Channels.call`. `submit`: a single task, which may share a call
-    with those of other callers. An `AsyncClient` awaits all but `clock`."""
+    """One client's I/O functions. For an `AsyncClient`, all except `clock` are awaited.
+
+    `call(address, method, request, timeout_s)` raises as `Channels.call` does. `submit` sends a single task, possibly
+    batched with those of other callers.
+    """
 
     call: Callable[[str, str, Any, float], Any]
     submit: Callable[[NewTask], Any]
@@ -33,8 +36,11 @@ class Transport:
 
 
 class Transports(Protocol):
-    """Makes one for each client, which sends tasks by `send`, gives a single one `timeout_s` and shows `access`. `address`: of clients that
-    are given none, "" if they must be given one."""
+    """A factory of transports, one per client.
+
+    A transport sends batches through `send`, allows a single submit `timeout_s`, and authenticates with `access`.
+    `address` is the default API address of clients, or "" if there is none.
+    """
 
     address: str
 
@@ -79,12 +85,12 @@ _in_use: Transports = _Grpc()
 
 
 def transports() -> Transports:
-    """Of the clients that are made now."""
+    """Return the factory that new clients use."""
     return _in_use
 
 
 def use_transports(chosen: Transports) -> Transports:
-    """From now on; -> those before."""
+    """Set the factory that new clients use, and return the previous one."""
     global _in_use
     before, _in_use = _in_use, chosen
     return before
