@@ -1,1 +1,1 @@
-"""What server and clients share: messages, their meaning, channels."""
+"""The messages, wire formats and channels that clients and servers share."""

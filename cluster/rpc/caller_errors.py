@@ -1,4 +1,4 @@
-"""What a caller can do about a call that a node did not carry out, by gRPC's codes."""
+"""Maps gRPC status codes to the client's exceptions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NO_CONNECTION = ("failed to connect", "connections to all backends")  # gRPC's o
 
 
 def error_of(address: str, error: Any) -> QuorateError:
-    """Of an `RpcError`."""
+    """Return the exception for a `grpc.RpcError`."""
     return error_of_code(address, error.code(), error.details() or "no details", _retry_after_s(error))
 
 

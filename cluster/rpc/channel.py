@@ -1,8 +1,7 @@
-"""The client's side of gRPC: one lazily opened channel per address, for threads and for asyncio.
+"""The client side of gRPC: one lazily opened channel per address, for threads and for asyncio.
 
-`call` raises `Unavailable` (no answer, or the node says so: ask elsewhere), `Exhausted` (any node would say so: come back later) or
-`Refused` (the request is wrong). A call that ended in `Unavailable` may have been carried out: a submit is repeated under
-the same keys.
+`call` raises `Unavailable` (try another node), `Exhausted` (try later) or `Refused` (the request is invalid). A call
+that raised `Unavailable` may still have taken effect, so a submit must be repeated with the same keys.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ OPTIONS = [
 
 
 class _Shown:
-    """What callers show. Renewed files are taken up when a node cannot be reached with the old ones."""
+    """A client's credentials. Renewed files are loaded when a node cannot be reached with the old ones."""
 
     def __init__(self, access: Access | None) -> None:
         self.headers = None if access is None else access.headers()
@@ -45,10 +44,10 @@ class _Shown:
         self._contents = () if access is None else access.contents()
 
     def credentials(self) -> grpc.ChannelCredentials | None:
-        """Raises `Unavailable` for files that cannot be used now: they could when the client was made."""
+        """Return the TLS credentials, if any. Raises `Unavailable` if the files have become unusable."""
         if self._access is None:
             return None
-        from quorate.executor.errors import ExecutorError  # most clients need none of it
+        from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
 
         try:
             return self._access.client()
@@ -56,13 +55,13 @@ class _Shown:
             raise Unavailable(f"cannot use the API credentials: {error}") from None
 
     def is_renewed(self) -> bool:
-        """Since this was last asked."""
+        """Return whether the files have changed since the last call."""
         before, self._contents = self._contents, () if self._access is None else self._access.contents()
         return before != self._contents
 
 
 class Channels:
-    """Blocking calls. Thread-safe. `access`: what is shown. In a program that gevent has patched, greenlets go on meanwhile."""
+    """Blocking, thread-safe calls with the credentials in `access`. Under gevent, a call blocks only its greenlet."""
 
     def __init__(self, access: Access | None = None) -> None:
         _join_gevent()
@@ -110,7 +109,7 @@ class Channels:
 
 
 class AsyncChannels:
-    """The same for asyncio. Each loop has channels of its own, which end with it."""
+    """The asyncio version of `Channels`. Each event loop has its own channels, which end with the loop."""
 
     def __init__(self, access: Access | None = None) -> None:
         self._shown = _Shown(access)
@@ -141,11 +140,11 @@ class AsyncChannels:
         except grpc.RpcError as error:
             raised = error_of(address, error)
             if isinstance(raised, Unavailable) and self._shown.is_renewed():
-                self._by_loop.clear()  # calls that are under way end on their own
+                self._by_loop.clear()  # calls in progress finish on the old channels
             raise raised from None
 
     async def close(self) -> None:
-        """Those of this loop."""
+        """Close the channels of the running event loop."""
         opened = self._by_loop.pop(asyncio.get_running_loop(), {})
         await self._submits.close()
         for channel, _ in opened.values():
@@ -153,7 +152,7 @@ class AsyncChannels:
 
 
 def _join_gevent() -> None:
-    """Else a call would hold up all greenlets, as gRPC waits in C."""
+    """Enable gRPC's gevent support if gevent is active. gRPC waits in C, so a call would block all greenlets."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):
         import_module("grpc.experimental.gevent").init_gevent()

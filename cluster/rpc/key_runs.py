@@ -1,19 +1,19 @@
-"""Many keys in few numbers, as clients and nodes send them: runs, rising, each as its distance from the end of the one before and its
-length.
+"""Run-length encoding of key sets.
 
-Tasks that were submitted together have neighbouring keys, so a hundred thousand of them are mostly some ten numbers.
+Runs are in ascending order. Each is two numbers: its distance from the end of the previous run, and its length. Tasks
+that were submitted together have adjacent keys, so 100,000 of them usually take a few dozen numbers.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-COUNT_KEYS_MAX = 200_000  # of one call: some milliseconds of a node, also when none of them is executed
+COUNT_KEYS_MAX = 200_000  # per call; costs a node a few milliseconds even if no key is executed
 KEY_MAX = 2**63 - 1
 
 
 def encode_runs(keys: Iterable[int]) -> list[int]:
-    """`keys` in any order; doubled ones count once."""
+    """Encode keys given in any order, ignoring duplicates."""
     runs: list[int] = []
     end = 0
     for key in sorted(set(keys)):
@@ -26,7 +26,7 @@ def encode_runs(keys: Iterable[int]) -> list[int]:
 
 
 def decode_runs(runs: Sequence[int], *, keys_max: int = COUNT_KEYS_MAX) -> list[range]:
-    """Raises `ValueError` with a sentence."""
+    """Return the ranges of keys. Raises `ValueError` with a message for the client."""
     if len(runs) % 2 or min(runs[1::2], default=0) < 1 or min(runs[2::2], default=1) < 1:
         raise ValueError("malformed runs of keys: expected distance, count, distance, count, ...")
     if sum(runs[1::2]) > keys_max:

@@ -1,7 +1,8 @@
-"""Values as protobuf messages and back, where both have the same fields: what `views.py` says, the .proto says by the same names.
+"""Converts dataclasses to and from protobuf messages that have the same field names.
 
-So a field that is added to both needs no line here, and one that is added to one of them fails a test. Tasks and their answers, which go
-by the hundred thousand, are turned by hand in `wire.py`. The time zones of `arguments` have a message field of their own, `zones`.
+A field that is added to both `views.py` and the .proto file needs no code here, and a test fails if it is added to only
+one. The time zones in `arguments` travel in a separate message field, `zones`. Tasks and their answers are too frequent
+for reflection, so `wire.py` converts them explicitly.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ from quorate.executor.time_zones import join_zones, split_zones
 Value = TypeVar("Value")
 Message = TypeVar("Message")
 
-_Read = Callable[[Any], Any]  # of one field of a message
+_Read = Callable[[Any], Any]  # converts one field of a message
 
 
 def fill(message: Message, value: Any) -> Message:
-    """`message` with all fields of `value`; what is None stays absent."""
+    """Copy all fields of `value` that are not None into `message`, and return it."""
     told: Any = message
     for field in fields(value):
         name, one = field.name, getattr(value, field.name)
@@ -39,7 +40,7 @@ def fill(message: Message, value: Any) -> Message:
 
 
 def add_all(repeated: Any, values: Sequence[Any]) -> None:
-    """To a repeated field: messages for values that have fields, the others as they are."""
+    """Append values to a repeated field, converting dataclasses to messages."""
     for one in values:
         if is_dataclass(one):
             fill(repeated.add(), one)
@@ -62,7 +63,7 @@ def _field(message: Any, name: str) -> Any:
 
 @cache
 def _plan(kind: Hashable) -> tuple[tuple[str, bool, _Read], ...]:
-    """Name of each field, whether it may be absent, and what makes its value of the message's."""
+    """Return each field's name, whether it is optional, and the function that converts it from the message."""
     return tuple((name, *_turning(hint)) for name, hint in get_type_hints(kind).items())
 
 

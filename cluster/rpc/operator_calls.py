@@ -1,8 +1,8 @@
-"""The calls of operators, as one table that the server and the clients read (pure).
+"""The table of operator calls, which both the server and the clients read (pure).
 
-Request and answer have the fields of the values that they carry (`mirror.py`), and a request those of the node's function. So a new call is
-a line here, its messages in the .proto, and the function in `node/answers.py`. What applications ask a thousand times a second is
-written by hand in `wire.py`.
+Messages have the same fields as the values that they carry (`mirror.py`), and a request's fields are the parameters of
+the node's method. A new call therefore needs a row here, its messages in the .proto file, and a method in
+`node/answers.py`. The frequent application calls are converted explicitly in `wire.py`.
 """
 
 from __future__ import annotations
@@ -39,16 +39,24 @@ from quorate.cluster.values.views import (
     TaskFilter,
 )
 
-CHANGE_S = 20.0  # a node that joins is fed the whole ledger first
-LOOK_S = 15.0  # a node looks through a slice of a topic, and may have to store what it found
+CHANGE_S = 20.0  # a joining node first receives the whole ledger
+LOOK_S = 15.0  # a node scans part of a topic, and may have to write records
 METHODS = pb.DESCRIPTOR.services_by_name["Quorate"].methods_by_name
 
 
 @dataclass(frozen=True, slots=True)
 class OperatorCall:
-    """`name`: of the call; the .proto names its messages. `function`: of the node's API. `kind`: the class of what it answers; None:
-    nothing, or a plain value. `field`: where in the answer that stands, "" if the answer has its very fields; `is_list`: many.
-    `attempt_s`: one node's chance to answer, where it is longer. `is_change`: made late, it could undo what its caller did next."""
+    """One row of the table.
+
+    Attributes:
+        name: The RPC's name in the .proto file.
+        function: The node's method that implements it.
+        kind: The class of the result, or None for a scalar or no result.
+        field: The response field that holds the result, or "" if the response itself has the result's fields.
+        is_list: Whether the result is a list.
+        is_change: Whether the call changes state, so that a late execution could undo the caller's next change.
+        attempt_s: The timeout per node, if it is longer than the default.
+    """
 
     name: str
     function: str
@@ -97,16 +105,13 @@ _TABLE = (
     OperatorCall("Schedules", "schedules", SchedulesPage),
 )
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in _TABLE}
-VALUES: Mapping[str, Any] = {
-    "DeadFilter": DeadFilter,
-    "Schedule": Schedule,
-    "TaskFilter": TaskFilter,
-}  # that stand in requests
-ARGUMENTS = {"filter": "chosen"}  # where the node's function calls a field otherwise
+# The dataclasses that appear in requests.
+VALUES: Mapping[str, Any] = {"DeadFilter": DeadFilter, "Schedule": Schedule, "TaskFilter": TaskFilter}
+ARGUMENTS = {"filter": "chosen"}  # request fields whose parameter has another name
 
 
 def request_of(call: OperatorCall, fields: Mapping[str, Any]) -> Any:
-    """`fields`: by the names of the message; what is None stays absent."""
+    """Build a request from values by field name. Fields that are None stay unset."""
     request = call.request()
     for name, value in fields.items():
         if is_dataclass(value):
@@ -119,7 +124,7 @@ def request_of(call: OperatorCall, fields: Mapping[str, Any]) -> Any:
 
 
 def arguments_of(request: Any) -> dict[str, Any]:
-    """For the node's function, by name."""
+    """Return a request's fields as keyword arguments for the node's method."""
     found: dict[str, Any] = {}
     for field in request.DESCRIPTOR.fields:
         value = getattr(request, field.name)
@@ -134,7 +139,7 @@ def arguments_of(request: Any) -> dict[str, Any]:
 
 
 def answer_of(call: OperatorCall, value: Any) -> Any:
-    """The message of what the node's function returned."""
+    """Build the response from the return value of the node's method."""
     answer = call.answer()
     if value is None:
         return answer
@@ -150,7 +155,7 @@ def answer_of(call: OperatorCall, value: Any) -> Any:
 
 
 def value_of(call: OperatorCall, answer: Any) -> Any:
-    """And back."""
+    """Return the value in a response. This is the inverse of `answer_of`."""
     if not call.field:
         return None if call.kind is None else read(call.kind, answer)
     found = getattr(answer, call.field)

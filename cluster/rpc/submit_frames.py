@@ -1,8 +1,9 @@
-"""The frames of the submit port, by which clients submit at a tenth of what a gRPC call costs both ends (pure).
+"""The protocol of the submit port, on which a submit costs both ends a tenth of a gRPC call (pure).
 
-A node tells of the port in its answers to gRPC submits. Whoever connects is greeted with the proof that stood beside the port, so that no
-token goes to another program that listens there; then he shows his token. From then on it is one request, one answer: the messages of
-gRPC's Submit, with what gRPC would carry beside them.
+A node advertises the port and a random *proof* in its responses to gRPC submits. It greets each new connection with
+that proof, so that a client never sends its token to another program on the port. The client then sends its token.
+After that, requests and responses alternate. They are the messages of gRPC's Submit, with the status code and the
+timeout in the frame header.
 """
 
 from __future__ import annotations
@@ -14,13 +15,17 @@ from quorate.cluster.rpc import wire
 
 PROOF_BYTES = 16
 TOKEN_BYTES_MAX = 4096
-IDLE_S = 30.0  # a client does not use a connection again that rested for longer: firewalls may have forgotten it
-OK = 0  # as gRPC's codes, which the others are
+IDLE_S = 30.0  # clients do not reuse a connection after this idle time, as firewalls may have dropped it
+OK = 0  # frames use gRPC's status codes
 _HEAD = struct.Struct(">IBI")
 
 
 class Frame(NamedTuple):
-    """`code`: gRPC's, of an answer; its message is then a sentence. `after_ms`: how long the caller waits, or is to wait."""
+    """A request or a response.
+
+    `code` is a response's gRPC status code; unless it is `OK`, `message` is the error text. `after_ms` is the timeout
+    in a request, and the time to wait before a retry in a response.
+    """
 
     code: int
     after_ms: int
@@ -31,7 +36,7 @@ class Frame(NamedTuple):
 
 
 class FrameReader:
-    """Of one connection, on which at most one frame is on its way. Raises `ValueError` for what is none."""
+    """Parses the frames of one connection, with at most one in flight. Raises `ValueError` for invalid data."""
 
     def __init__(self, bytes_max: int = wire.MESSAGE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max

@@ -1,7 +1,7 @@
-"""The client's side of submit ports: a connection to each node that it submits to often (shell).
+"""The client side of the submit port: one connection to each node that receives frequent submits (shell).
 
-A submit that finds none, or a busy one, goes by gRPC, and so does one whose connection breaks: it is the same task, as its key is the same.
-Connections are made in the background, so that a port which cannot be reached from here holds nobody up.
+A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
+key. Connections are opened in the background, so that an unreachable port delays no submit.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     from quorate.executor.remote_workers.access import Access
 
 CONNECT_S = 2.0
-TASKS_MAX = 100  # of a call; for more the way counts little, and gRPC does part of the work without Python's lock
-DIAL_EVERY_S = 30.0  # a port that cannot be reached from here
+TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its work without the GIL
+DIAL_EVERY_S = 30.0  # retry interval for an unreachable port
 RECEIVE_BYTES = 65_536
 CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
 @dataclass(slots=True)
 class _Node:
-    """`submitted_s`: when this program submitted there last."""
+    """The connection to one node. `submitted_s` is the time of the last submit to it."""
 
     submitted_s: float = field(default_factory=time.monotonic)
     dialled_s: float = 0.0
@@ -46,7 +46,7 @@ class _Node:
     busy: threading.Lock = field(default_factory=threading.Lock)
 
     def wants_link(self, answer: pb.SubmitResponse) -> bool:
-        """From the second submit on: most programs of one submit end after it."""
+        """Return whether to connect now. The first submit never connects, because many programs exit after it."""
         now = time.monotonic()
         before, self.submitted_s = self.submitted_s, now
         is_often = now - before < IDLE_S
@@ -58,13 +58,15 @@ class _Node:
         return True
 
     def may_carry(self, request: pb.SubmitRequest) -> bool:
-        """`busy` is acquired then."""
+        """Return whether the connection can take this request. If so, `busy` has been acquired."""
         return self.link is not None and len(request.tasks) <= TASKS_MAX and self.busy.acquire(blocking=False)
 
     @contextlib.contextmanager
     def carrying(self, address: str) -> Iterator[Any]:
-        """The link, or None if it was not used lately. After whatever went wrong in between there is none any more: the answer to this
-        request must not be taken for that to the next. Raises `Unavailable`."""
+        """Yield the connection, or None if it was idle for too long. Raises `Unavailable` on a timeout.
+
+        Any error drops the connection, so that a late response cannot be mistaken for that of the next request.
+        """
         now = time.monotonic()
         before, self.submitted_s = self.submitted_s, now
         try:
@@ -76,7 +78,7 @@ class _Node:
             raise Unavailable(f"{address} did not answer in time") from None
         except (OSError, ValueError):
             self.drop()
-        except BaseException:  # also a signal's
+        except BaseException:  # including exceptions from signal handlers
             self.drop()
             raise
         finally:
@@ -90,14 +92,14 @@ class _Node:
 
 
 class SubmitLinks:
-    """For threads. `access`: what is shown, as by gRPC."""
+    """The submit port connections of a blocking client. They use the same credentials as gRPC."""
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
         self._nodes: dict[str, _Node] = {}
 
     def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
-        """None: ask by gRPC. Raises as that."""
+        """Return the response, or None if the caller must use gRPC. Raises the same errors as a gRPC call."""
         node, frame = self._nodes.get(address), None
         if node is not None and node.may_carry(request):
             with node.carrying(address) as link:
@@ -105,7 +107,7 @@ class SubmitLinks:
         return None if frame is None else _answer(address, frame)
 
     def learn(self, address: str, answer: pb.SubmitResponse) -> None:
-        """From what came by gRPC."""
+        """Note a gRPC response, and connect to the submit port that it advertises if submits are frequent."""
         node = self._nodes.get(address)
         if node is None:
             self._nodes[address] = _Node()
@@ -124,7 +126,7 @@ class SubmitLinks:
                 link.close()
                 raise
             node.link = link
-            if node.is_closed:  # meanwhile
+            if node.is_closed:  # closed while connecting
                 node.drop()
 
     def close(self) -> None:
@@ -135,7 +137,7 @@ class SubmitLinks:
 
 
 class _Link:
-    """Raises `OSError`, `ValueError`."""
+    """One blocking connection. Its methods raise `OSError` or `ValueError`."""
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         self._socket = socket.create_connection((host, port), CONNECT_S)
@@ -143,7 +145,7 @@ class _Link:
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._reader = FrameReader()
-        self.close = finalize(self, self._socket.close)  # also of a client that nobody closes
+        self.close = finalize(self, self._socket.close)  # also runs if the client is never closed
 
     def introduce(self, proof: bytes, token: bytes) -> None:
         _check_greeting(self._receive(CONNECT_S), proof)
@@ -166,7 +168,7 @@ class _Link:
 
 
 class AsyncSubmitLinks:
-    """The same for asyncio; each loop has its own."""
+    """The asyncio version of `SubmitLinks`. Each event loop has its own connections."""
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
@@ -205,7 +207,7 @@ class AsyncSubmitLinks:
             node.link = link
 
     async def close(self) -> None:
-        """Those of this loop."""
+        """Close the connections of the running event loop."""
         dials = [dial for dial in self._dials if dial.get_loop() is asyncio.get_running_loop()]
         for dial in dials:
             dial.cancel()
@@ -237,7 +239,7 @@ class _AsyncLink(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if not self._next.done():
             self._next.set_exception(ConnectionResetError("the node has closed the connection"))
-            self._next.exception()  # nobody may wait for it
+            self._next.exception()  # mark it as retrieved, in case it is never awaited
 
     async def introduce(self, proof: bytes, token: bytes) -> None:
         _check_greeting(await self._next, proof)
@@ -284,10 +286,10 @@ def _host(address: str) -> str:
 
 
 def _tls(access: Access | None) -> ssl.SSLContext | None:
-    """Raises `ValueError` for files that cannot be used now."""
+    """Return the TLS context, or None without TLS. Raises `ValueError` if the files cannot be used."""
     if access is None or access.ca is None:
         return None
-    from quorate.executor.errors import ExecutorError  # most clients need none of it
+    from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
     from quorate.executor.remote_workers.tls_diagnosis import context_of
 
     try:

@@ -1,4 +1,4 @@
-"""Tasks, their answers and their states as protobuf messages and back, by hand, as there are many. Nothing is decided here."""
+"""Converts tasks, submit answers and statuses to and from protobuf messages, without reflection for speed."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from quorate.cluster.values.task import (
 from quorate.executor.time_zones import MARKER, join_zones, split_zones
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is limited to 900 kB by the executor
-# The trailer of RESOURCE_EXHAUSTED; without it, it is gRPC's own word for a message over the limit
+# The trailer that marks RESOURCE_EXHAUSTED as backpressure. Without it, the code means that a message was too large.
 RETRY_AFTER = "retry-after-s"
-KEYS_MAX = 8192  # in one call of Reserve: some seconds of a client's fast submits
+KEYS_MAX = 8192  # per Reserve call; lasts a fast client a few seconds
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
 
 
@@ -33,7 +33,7 @@ _options = attrgetter(*_NAMES)
 
 
 def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.SubmitRequest:
-    """`keys` take the place of the tasks' own. Messages are made in place: half the cost of making them apart."""
+    """Build a submit request, using `keys` instead of the tasks' own. Adding messages in place halves the cost."""
     request = pb.SubmitRequest()
     add = request.tasks.add
     for task, key in zip(tasks, keys, strict=True):
@@ -57,7 +57,7 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
 
 
 def task_from_message(message: pb.NewTask) -> NewTask:
-    """What is absent has its default."""
+    """Return the task in a message, with defaults for unset options."""
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
     if options == _ABSENT and not (unsure or message.metadata):
