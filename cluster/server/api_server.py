@@ -1,4 +1,4 @@
-"""The gRPC server of a node (shell): `servicer.py` says what each call does."""
+"""Starts and stops a node's gRPC server and submit port (shell). `servicer.py` implements the calls."""
 
 from __future__ import annotations
 
@@ -25,9 +25,16 @@ OPTIONS = [
 
 
 class ApiServer:
-    """Serves `api` at `address` ("host:port") from `start` to `stop`. Stopping twice is harmless. `is_ready()`: for the health service.
-    `submits_at`: of a second port, which only takes submits, where it listens and its number for clients; 0: the same.
-    `await_majority(timeout_s)`: before an operator's change, where `api` has a ledger."""
+    """Serves a node's API from `start` until `stop`. Stopping twice is harmless.
+
+    Args:
+        api: The node, or a replacement for it.
+        address: The `host:port` to bind.
+        is_ready: Reports readiness to the health service.
+        guard: The TLS and token settings. By default there are none.
+        submits_at: The submit port's local address and advertised port number, where 0 means the bound port.
+        await_majority: Waits for a quorum, given a timeout, before an operator's change. None if `api` has no ledger.
+    """
 
     def __init__(
         self,
@@ -48,7 +55,7 @@ class ApiServer:
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
 
     def start(self) -> None:
-        """Raises `SettingsError` when the address cannot be bound, mostly because the port is in use."""
+        """Start serving. Raises `SettingsError` if an address cannot be bound."""
         try:
             if self._guard.credentials is None:
                 port = self._server.add_insecure_port(self._address)
@@ -67,7 +74,7 @@ class ApiServer:
         self._server.start()
 
     def stop(self, grace_s: float = 5.0) -> None:
-        """Refuses new calls at once; running ones may end within `grace_s`."""
+        """Refuse new calls immediately, and give running calls `grace_s` to finish."""
         if self._submits is not None:
             self._submits.stop()
         self._server.stop(grace_s).wait(grace_s + 1.0)

@@ -1,4 +1,4 @@
-"""What all calls of a node's API have in common: how long one may take, what is refused at once, and which code an error becomes."""
+"""The deadlines, request validation and error codes that all API calls share."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Una
 from quorate.consensus import ConsensusError, InvalidArgument
 
 CALL_S = 10.0  # when the caller gives no deadline
-CALL_MAX_S = 60.0  # a node works no longer for one call, whatever the caller says
+CALL_MAX_S = 60.0  # caps the caller's deadline
 ANSWER_MARGIN_S = 0.05  # the answer must be on the wire before the caller's deadline
 
 Answer = TypeVar("Answer")
@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class CallContext(Protocol):
-    """What is needed of gRPC's, for calls that come another way."""
+    """The part of gRPC's `ServicerContext` that the submit port also implements."""
 
     def time_remaining(self) -> float | None: ...
     def set_trailing_metadata(self, trailing_metadata: Any, /) -> None: ...
@@ -58,7 +58,7 @@ def _check_member(request: Any, context: CallContext) -> None:
 
 
 def _check_some_keys(request: Any, context: CallContext) -> None:
-    """None: all."""
+    """Check the number of keys. An empty list is allowed and selects all tasks."""
     if request.keys:
         check_count(request.keys, context)
 
@@ -67,7 +67,7 @@ def _check_keys(request: Any, context: CallContext) -> None:
     check_count(request.keys, context)
 
 
-CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # of operators' calls
+CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # by the name of the operator call
     "AddMember": _check_member,
     "RemoveMember": _check_member,
     "SessionEnded": _check_member,
@@ -84,9 +84,7 @@ def refuse(context: CallContext, sentence: str) -> NoReturn:
 
 
 def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
-    """Turns our errors into gRPC codes. Anything else is our bug: logged with its trace, and INTERNAL to the
-    caller.
-    """
+    """Run `work` and turn its errors into gRPC status codes. Unexpected exceptions are logged and become INTERNAL."""
     try:
         return work()
     except Unavailable as error:

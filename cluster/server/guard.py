@@ -1,4 +1,4 @@
-"""Who may call a node (shell): what `values/api_roles.py` says, asked before each call."""
+"""Authentication and authorization of API calls, with the roles in `values/api_roles.py` (shell)."""
 
 from __future__ import annotations
 
@@ -28,8 +28,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guard:
-    """`credentials` None: nothing is encrypted. `context`: the same for other ports than gRPC's. `callers` empty: whoever gets through may
-    do all."""
+    """The TLS and token settings of a node's API.
+
+    `credentials` is for gRPC and `context` for the submit port; both are None without TLS. If `callers` is empty, every
+    client that can connect has full access.
+    """
 
     credentials: grpc.ServerCredentials | None = None
     context: RenewedContext | None = None
@@ -37,7 +40,7 @@ class Guard:
 
     @classmethod
     def of(cls, settings: NodeSettings) -> Guard:
-        """Raises `SettingsError` for a file that cannot be used."""
+        """Load the files that the settings name. Raises `SettingsError` if one cannot be used."""
         callers: Sequence[Caller] = ()
         if settings.api_tokens is not None:
             callers = read_callers(_read(settings.api_tokens), str(settings.api_tokens))
@@ -55,7 +58,7 @@ class Guard:
         return [_TokenCheck(self)] if self.callers else []
 
     def refusal(self, call: str, token: str) -> tuple[grpc.StatusCode, str] | None:
-        """Of who shows this token, or ""."""
+        """Return the status code and message that refuse the call, or None if `token` ("" for none) permits it."""
         needed = needed_role(call)
         if needed is Role.ANYONE or not self.callers:
             return None
@@ -102,7 +105,7 @@ def _refusing(code: grpc.StatusCode, sentence: str) -> Any:
 def _credentials(
     settings: NodeSettings, *, with_tokens: bool
 ) -> tuple[grpc.ServerCredentials, RenewedContext] | tuple[None, None]:
-    """Without tokens callers prove themselves by a certificate of the cluster's authority."""
+    """Load the TLS files. Without tokens, clients must present a certificate from the cluster's authority."""
     if not settings.api_tls or settings.tls_dir is None:
         return None, None
     files = TlsFiles.of_node(settings.tls_dir, settings.listen)

@@ -1,6 +1,7 @@
-"""The standard health service of gRPC, `grpc.health.v1.Health/Check`, for load balancers and Kubernetes (shell).
+"""The standard gRPC health service, `grpc.health.v1.Health/Check`, for load balancers and Kubernetes (shell).
 
-Its two messages are one field each. The package that has them would tie this one to its versions of protobuf.
+Its two messages have one field each and are encoded here, because the official package would constrain the version of
+protobuf.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ OWN = "quorate.v1.Quorate"
 
 
 def health_service(is_ready: Callable[[], bool]) -> grpc.GenericRpcHandler[bytes, bytes]:
-    """Of the whole server, and of `OWN` by name."""
+    """Return a handler that reports readiness for the whole server and for the service `OWN`."""
 
     def check(request: bytes, context: grpc.ServicerContext) -> bytes:
-        if request[2:] not in (b"", OWN.encode()):  # HealthCheckRequest: field 1, a text with its length before it
+        if request[2:] not in (b"", OWN.encode()):  # HealthCheckRequest: field 1, a length-prefixed string
             context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service: use {OWN} or an empty name")
         return SERVING if is_ready() else NOT_SERVING
 
-    handler = grpc.unary_unary_rpc_method_handler(check)  # bytes go in and out as they are
+    handler = grpc.unary_unary_rpc_method_handler(check)  # without serializers, so messages are raw bytes
     return grpc.method_handlers_generic_handler("grpc.health.v1.Health", {"Check": handler})

@@ -1,4 +1,4 @@
-"""The certificate that a port of a node shows: taken up anew when its files were renewed (shell)."""
+"""A server TLS context that is reloaded when its certificate files change (shell)."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ _log = logging.getLogger(__name__)
 
 
 class RenewedContext:
-    """Files that cannot be used leave the old ones in force. `asks`: callers must show a certificate of the authority."""
+    """Keeps the old certificate if the new files cannot be used. `asks` makes client certificates mandatory."""
 
     def __init__(self, files: TlsFiles, *, asks: bool = False) -> None:
         self._files, self._asks, self._seen = files, asks, files.contents()
         self._context = self._made()
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection."""
+        """Return the context for a new connection."""
         try:
             seen = self._files.contents()
             if seen != self._seen:

@@ -1,9 +1,8 @@
-"""What a node does for each call: what applications ask, by hand; what operators ask, by the table of `rpc/operator_calls.py`.
+"""Implements the gRPC calls. Operator calls are generated from the table in `rpc/operator_calls.py`.
 
-Every call has a deadline: the caller's, or `CALL_S` when it gave none. Waiting calls hold a thread, so
-they are cut into slices of `WAIT_SLICE_S` (the client asks again) and only `WAITS_MAX` run at a time; a
-full node looks once and answers, and the client asks again soon. A streaming wait was left out: slices
-need no state on the node when a client disappears.
+Every call has a deadline: the caller's, or `CALL_S` if it gave none. A waiting call occupies a thread, so it returns
+after `WAIT_SLICE_S` and the client calls again. Only `WAITS_MAX` calls wait concurrently; further ones check once and
+return. Unlike a streaming wait, this leaves no state on the node when a client disappears.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from quorate.cluster.server.call_errors import CHECKS, CallContext, answer, chec
 from quorate.cluster.values.errors import Exhausted, Unavailable
 from quorate.cluster.values.task import Submitted
 
-if TYPE_CHECKING:  # what answers in place of a node needs none of its libraries
+if TYPE_CHECKING:  # a replacement for the node must work without the node's libraries
     from quorate.cluster.node.answers import NodeAnswers
 
 WAIT_SLICE_S = 5.0  # long enough to be cheap, short enough that stopping a node is not held up
@@ -33,7 +32,7 @@ WAITS_MAX = 20  # the other threads stay free for submits
 
 
 class Servicer(quorate_pb2_grpc.QuorateServicer):
-    """`api`: of a node, or what answers in its place. `submit_port`: where it takes submits faster, for those who come by gRPC."""
+    """Serves `api`, a node or a replacement for it. `submit_port` is advertised in the responses to submits."""
 
     submit_port: pb.SubmitPort | None = None
 
@@ -96,8 +95,11 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_runs(open_keys))
 
     def before_change(self, context: grpc.ServicerContext) -> None:
-        """The wait for a majority comes first, and then a look whether the caller is still there. The deadline does not tell: callers are
-        interrupted, and a node that was paused counts it from when it read the request. Raises `Unavailable`."""
+        """Wait for a quorum, then check that the caller is still connected. Raises `Unavailable`.
+
+        The deadline is not enough: a caller may be interrupted, and a node that was paused counts the deadline from
+        when it read the request.
+        """
         if self._await_majority is None:
             return
         self._await_majority(left_s(context))
@@ -111,7 +113,7 @@ def _has_deadline(function: Callable[..., Any]) -> bool:
 
 
 def _answering(name: str, call: OperatorCall) -> Callable[..., Any]:
-    """What the servicer does for one row of the table."""
+    """Return the servicer method for one operator call."""
     check = CHECKS.get(name)
 
     def serve(self: Servicer, request: Any, context: grpc.ServicerContext) -> Any:
@@ -133,7 +135,7 @@ for _name, _call in CALLS.items():
 
 
 def _some_accepted(answers: list[Submitted]) -> list[Submitted]:
-    """Raises `Exhausted` when nothing was stored because the lanes of all are full."""
+    """Return `answers`, or raise `Exhausted` if backpressure rejected every task."""
     if any(answer.code != "resource-exhausted" for answer in answers):
         return answers
     retry_after_s = min(answer.retry_after_s for answer in answers)

@@ -1,7 +1,7 @@
-"""The submit port of a node: a thread for each connection, which carries its submits out one after the other (shell).
+"""The server side of the submit port, with one thread per connection that handles its submits in order (shell).
 
-A gRPC call wakes some twenty threads at the server's end, one after the other; this wakes one. Everything else is as by gRPC: the same
-checks, certificates, tokens and errors. `rpc/submit_frames.py` has the protocol.
+A gRPC call wakes about twenty server threads in turn, and this wakes one. Validation, certificates, tokens and errors
+are the same as for gRPC. `rpc/submit_frames.py` defines the protocol.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from quorate.cluster.server.call_errors import CallContext
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.errors import SettingsError
 
-CONNECTIONS_MAX = 256  # more clients submit by gRPC
+CONNECTIONS_MAX = 256  # further clients submit over gRPC
 HELLO_S = 5.0
-REST_S = 2 * IDLE_S  # the client lets go first
-AGAIN_S = 0.1  # without file descriptors
+REST_S = 2 * IDLE_S  # idle timeout; longer than the client's, so that the client gives up first
+AGAIN_S = 0.1  # pause after a failed accept, such as for lack of file descriptors
 RECEIVE_BYTES = 65_536
 
 _log = logging.getLogger(__name__)
 
 
 class SubmitServer:
-    """At `address` ("host:port"; 0: any free one) from `start` to `stop`. `called_port`: its number for clients, 0: the same."""
+    """Listens at `address`, where port 0 means any free port. It advertises `called_port`, or the bound port if 0."""
 
     def __init__(
         self,
@@ -49,7 +49,11 @@ class SubmitServer:
         self._connections: set[socket.socket] = set()
 
     def start(self) -> pb.SubmitPort | None:
-        """What clients are told. Raises `SettingsError` when the port that was asked for cannot be bound; without any a node works too."""
+        """Start listening and return the port to advertise.
+
+        Raises `SettingsError` if a specific port cannot be bound. For port 0 it returns None instead, because a node
+        also works without a submit port.
+        """
         host, _, port = self._address.rpartition(":")
         try:
             family, _, _, _, place = socket.getaddrinfo(
@@ -69,7 +73,7 @@ class SubmitServer:
         return pb.SubmitPort(port=self._called_port or listener.getsockname()[1], proof=self._proof)
 
     def stop(self) -> None:
-        """Submits that are under way are answered. Idempotent."""
+        """Stop accepting submits. Those in progress are still answered. Idempotent."""
         listener, self._listener = self._listener, None
         if listener is None:
             return
@@ -106,7 +110,7 @@ class SubmitServer:
                 if self._welcomes(link):
                     link.settimeout(REST_S)
                     self._answer_all(link)
-        except (OSError, ValueError) as error:  # it went away, rested for too long, or speaks something else
+        except (OSError, ValueError) as error:  # the client disconnected, was idle for too long, or broke the protocol
             _log.debug("submit_connection_ended why=%s", error)
         finally:
             self._connections.discard(connection)
@@ -140,7 +144,7 @@ class _Aborted(Exception):
 
 
 class _Call:
-    """As gRPC's context."""
+    """The `CallContext` of one request on the submit port."""
 
     def __init__(self, timeout_s: float) -> None:
         self._until = time.monotonic() + timeout_s
@@ -163,7 +167,7 @@ def _refused(code: grpc.StatusCode, details: str, retry_after_s: float = 0.0) ->
 
 
 def _receive(link: socket.socket, reader: FrameReader) -> Frame | None:
-    """None: the client has closed the connection. Raises `OSError`, `ValueError`."""
+    """Return the next frame, or None if the client has closed the connection. Raises `OSError` or `ValueError`."""
     while data := link.recv(RECEIVE_BYTES):
         if (frame := reader.feed(data)) is not None:
             return frame
