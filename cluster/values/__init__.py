@@ -1,1 +1,1 @@
-"""What everything else speaks in: a task, its options, its record, errors, views. Nothing here does anything."""
+"""The values that all other layers share: tasks, options, record formats, settings, errors and views."""

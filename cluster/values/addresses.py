@@ -1,4 +1,4 @@
-"""Addresses, as people give them."""
+"""Parses API addresses and the `--bind` setting."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from quorate.cluster.values.errors import SettingsError
 
 
 def parse_addresses(text: str) -> tuple[str, ...]:
-    """Text "h:p,h:p" as a tuple. Raises `SettingsError`."""
+    """Split comma-separated `host:port` addresses. Raises `SettingsError` if there are none or one is invalid."""
     addresses = tuple(part.strip() for part in text.split(",") if part.strip())
     if not addresses:
         raise SettingsError("no API address given: pass host:port[,host:port], or set QUORATE_API")
@@ -18,8 +18,10 @@ def parse_addresses(text: str) -> tuple[str, ...]:
 
 
 def bound_address(bind: str, address: str) -> str:
-    """Where a port listens that others call by `address`. `bind`: "HOST" for all ports, "PORT=HOST:PORT" for one, or several of these with
-    commas. Raises `SettingsError`."""
+    """Return the local address to bind for the advertised `address`. Raises `SettingsError`.
+
+    `bind` has comma-separated entries: "HOST" for all ports, or "PORT=HOST:PORT" for one port.
+    """
     called_host, _, called_port = address.rpartition(":")
     host = called_host
     for part in filter(None, (each.strip() for each in bind.split(","))):

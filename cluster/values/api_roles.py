@@ -1,6 +1,6 @@
-"""Who may do what at a node's API (pure).
+"""The roles of API tokens, and the role that each call requires (pure).
 
-The file of tokens has a line for each: ROLE NAME TOKEN. Who may submit may also read, and who may operate may do both. NAME is for the log.
+The token file has one line per token: ROLE NAME TOKEN. Each role includes the lower ones. NAME appears in the log.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Role(IntEnum):
     OPERATE = 3
 
 
-# By the names of the calls; all others are for operators. A node that is told of an ended session proves it itself.
+# Calls that are not listed require OPERATE. SessionEnded needs no token, because the node verifies the report itself.
 NEEDED = {
     "SessionEnded": Role.ANYONE,
     **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique"), Role.SUBMIT),
@@ -46,13 +46,13 @@ def needed_role(call: str) -> Role:
 
 
 def caller_of(token: str, callers: Sequence[Caller]) -> Caller | None:
-    """Takes as long for any wrong token."""
+    """Return the caller that has this token, or None. Tokens are compared in constant time."""
     found = [one for one in callers if hmac.compare_digest(one.token.encode(), token.encode())]
     return found[0] if found else None
 
 
 def read_callers(text: str, where: str) -> tuple[Caller, ...]:
-    """Raises `SettingsError` with the number of the line that is wrong, never with a token."""
+    """Parse a token file. Raises `SettingsError`, which names the invalid line but never includes a token."""
     callers = []
     for number, line in enumerate(text.removeprefix("\ufeff").splitlines(), 1):
         words = line.split()

@@ -87,7 +87,7 @@ def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]
 
 
 def decode_piece(value: bytes) -> Piece:
-    """Raises `RecordError` for anything but a piece of a known version."""
+    """Decode one record of a checkpoint. Raises `RecordError` if it is damaged or has an unknown version."""
     try:
         fields = msgpack.unpackb(value[len(HEAD) :]) if value.startswith(HEAD) else None
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes

@@ -1,8 +1,9 @@
-"""What stands in the dead topic, as values and as bytes: dead records, and settlements of them (pure).
+"""The records of the dead-letter topic and their encoding (pure).
 
-A *dead record* is msgpack `[reason, bytes of the record, details]`; the details were not there at first. A *settlement* is a msgpack map
-under the same key, written when an operator has dealt with it: retried under a new key, or discarded. It stands in the same topic, so
-that both travel, are kept and are restored together, and after the record in its partition. A dead key is final, so one settlement is.
+A *dead record* is msgpack `[reason, original record, details]`; older ones have no details. A *settlement* is a msgpack
+map with the same Kafka key, written when an operator retries the task under a new key or discards it. It follows the
+dead record in the same partition, so both are replicated, retained and restored together. A dead key is final, so a
+single settlement is final too.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ from typing import Any, NamedTuple
 import msgpack
 
 REASON_CHARACTERS_MAX = 20_000
-ATTEMPTS_MAX = 100  # the newest of a history; a record must stay below the size of a message
+ATTEMPTS_MAX = 100  # only the newest are kept, so that a record stays below Kafka's message size limit
 WHO_CHARACTERS_MAX = 200
 
 
 class Attempt(NamedTuple):
-    """One run that failed, as it stands in the history of a record."""
+    """One failed run in a record's history."""
 
     attempt: int
     at_ms: int
@@ -30,8 +31,15 @@ class Attempt(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadRecord:
-    """`value`: the record that died, as it stood in `topic` ("" if unknown). `attempts`: how it came to that, the oldest first.
-    `classes`: of what was raised at last, most special first."""
+    """A record in the dead-letter queue.
+
+    Attributes:
+        reason: Why it is there.
+        value: The original record.
+        attempts: The failed attempts, oldest first.
+        topic: The original topic, or "" if unknown.
+        classes: The last exception's class and base classes, most specific first.
+    """
 
     reason: str
     value: bytes
@@ -41,7 +49,7 @@ class DeadRecord:
 
 
 class Verb(enum.StrEnum):
-    """What an operator does about a dead task."""
+    """An operator's action on a dead task."""
 
     RETRY = "retry"
     DISCARD = "discard"
@@ -49,7 +57,7 @@ class Verb(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settlement:
-    """`place`: of the record in this topic, "PARTITION:OFFSET"; the only name of one that is no task."""
+    """A retry or discard. `place` is the dead record's "PARTITION:OFFSET", the only ID of an unreadable record."""
 
     verb: Verb
     place: str
@@ -87,7 +95,7 @@ def encode_settlement(settlement: Settlement) -> bytes:
 
 
 def decode_dead(value: bytes) -> DeadRecord | Settlement:
-    """Foreign bytes come back as a dead record whose reason says so."""
+    """Decode a record. Unreadable bytes are returned as a `DeadRecord` whose reason says so."""
     try:
         fields = msgpack.unpackb(value)
         match fields:
@@ -110,7 +118,7 @@ def decode_dead(value: bytes) -> DeadRecord | Settlement:
 
 
 def read_attempts(told: Any) -> tuple[Attempt, ...]:
-    """Those of `told` that are `[attempt, at_ms, node, error]`."""
+    """Return the elements of `told` that have the form `[attempt, at_ms, node, error]`."""
     if not isinstance(told, list):
         return ()
     return tuple(

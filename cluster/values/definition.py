@@ -1,4 +1,4 @@
-"""How a field of a value is made the one definition of an option or a setting: its help and its rules stand beside its type and default."""
+"""Field metadata that makes a dataclass field the single definition of an option or a setting."""
 
 from __future__ import annotations
 
@@ -8,12 +8,15 @@ from typing import Any
 
 
 def about(help: str, **more: Any) -> Mapping[str, Any]:
-    """`one_of`: the words that are allowed. `between`: the least and the largest number. `is_address`: "host:port", or several of them.
-    `env`: the variable's name, where it is not that of the setting."""
+    """Return a field's metadata: its help text and further rules.
+
+    `one_of` lists the allowed values, and `between` gives inclusive bounds. `is_address` requires one or more
+    `host:port` addresses. `env` names the environment variable, if it is not derived from the field's name.
+    """
     return {"help": help, **more}
 
 
 def help_of(kind: type, name: str) -> str:
-    """Of one field."""
+    """Return the help text of a dataclass field."""
     [found] = [one.metadata["help"] for one in fields(kind) if one.name == name]
     return str(found)

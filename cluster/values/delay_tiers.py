@@ -1,14 +1,14 @@
-"""The delay tiers: on which tier a record waits, and when it leaves it (pure).
+"""The delay tiers: which tier a record waits in, and when it leaves (pure).
 
-A tier is a topic in which every record waits equally long: 15 s, a minute, four minutes, and so on to eleven days. So the head of a
-partition is always the next to leave, and a reader needs to know no other record, however many millions stand behind it. A record goes
-to the largest tier that is not longer than what it still has to wait, and from there to the next; the last stretch of less than 15 s is
-spent in the heap of the node that read it (`due_heap.py`). What is due so soon from the beginning goes to `.delay.near`, which is read
-at once.
+A tier is a topic in which every record waits equally long: 15 s, one minute, four minutes, and so on up to eleven days.
+The head of a partition is therefore always the next to leave, and a consumer need not read the records behind it. A
+record goes to the longest tier that does not exceed its remaining delay, and from there to the next. It spends the last
+stretch, under 15 s, in the heap of the node that read it (`due_heap.py`). Tasks with a delay under 15 s go to
+`.delay.near`, which is read immediately.
 
-The wait of a tier counts from the moment at which a node placed the record there, by that node's clock. (By the broker's, a broker whose
-clock is behind would send records round at once, again and again.) A record leaves a little before its wait is over, as the way to the
-next tier takes time too; nothing is fired there, so it is never early.
+The wait counts from when a node wrote the record, by that node's clock. With broker timestamps, a broker whose clock is
+behind would make records cycle through the tiers without waiting. A record leaves a tier slightly early, because moving
+to the next tier takes time. No task starts directly from a tier, so none starts early.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 
-TIERS_S = tuple(15 * 4**step for step in range(9))  # to 11.4 days, which repeats
+TIERS_S = tuple(15 * 4**step for step in range(9))  # up to 11.4 days; longer delays repeat the last tier
 NEAR_S = TIERS_S[0]
-EARLY_SHARE, EARLY_MAX_S = 16, 5.0  # a hop's head start: the 16th of the wait, at most
-DUE_MAX_S = 400 * 86_400.0  # a year, and what it takes to say it in months; more is a wrong unit
+EARLY_SHARE, EARLY_MAX_S = 16, 5.0  # a record leaves a tier early by 1/16 of the wait, at most 5 s
+DUE_MAX_S = 400 * 86_400.0  # a year with some margin; anything longer is probably in the wrong unit
 
 
 def tier_s(rest_ms: int) -> int | None:
-    """The wait of the tier for a record that is due in `rest_ms`; None: it is near."""
+    """Return the wait of the tier for a record that is due in `rest_ms`, or None for the near tier."""
     found = bisect_right(TIERS_S, rest_ms / 1000)
     return TIERS_S[found - 1] if found else None
 
 
 def leaves_ms(wait_s: int, placed_ms: int) -> int:
-    """When a record that was placed on the tier of `wait_s` goes on."""
+    """Return when a record that entered the tier of `wait_s` at `placed_ms` leaves it."""
     return placed_ms + wait_s * 1000 - int(1000 * min(wait_s / EARLY_SHARE, EARLY_MAX_S))
 
 
 def due_ms(now_ms: float, after_s: float) -> int:
-    """Rounded up, so that no rounding makes it early; so `now_ms` must not be rounded down."""
+    """Return the due time, rounded up so that it is never early. `now_ms` must not have been rounded down."""
     return math.ceil(now_ms + min(max(0.0, after_s), DUE_MAX_S) * 1000)

@@ -1,8 +1,7 @@
-"""A delayed task as bytes: two magic bytes, one version byte, then msgpack `[due_ms, queue, bytes of the task]`.
+"""The encoding of a delayed task: two magic bytes, a version byte, then msgpack `[due_ms, queue, envelope]`.
 
-Version 2 may name the queue of tasks that run as soon as they are due; all others are written as version 1, which knew priorities only.
-
-The lane is not kept: a task is routed when it is due, by what the cluster knows of its handler then.
+Only tasks with the priority `due` need version 2. All others are written as version 1. The lane is not stored: it is
+chosen when the task is due, from the handler's label at that time.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ KNOWN = {VERSION: QUEUES, VERSION_OF_PRIORITIES: PRIORITIES}
 
 
 class Delayed(NamedTuple):
-    """`due_ms`: wall clock. `queue`: of its lane, where it goes then. `value`: the task's own record."""
+    """A task's envelope (`value`), its wall-clock due time, and the priority (`queue`) that it gets when due."""
 
     due_ms: int
     queue: str
@@ -34,7 +33,7 @@ def encode_delayed(delayed: Delayed) -> bytes:
 
 
 def decode_delayed(value: bytes | None) -> Delayed:
-    """Raises `RecordError` for anything that is no delayed task of a version that this node knows."""
+    """Decode a record. Raises `RecordError` unless it is a delayed task of a known version."""
     if value is None or value[:2] != MAGIC or len(value) < 4:
         raise RecordError("the record is not a delayed task (magic bytes missing)")
     if value[2] not in KNOWN:

@@ -1,10 +1,12 @@
-"""A task as a frozen value and as the bytes that stand in Kafka.
+"""The envelope: a task as an immutable value, and its encoding in Kafka.
 
-Layout: two magic bytes, one version byte, then msgpack `[handler, kind, arguments, after, submitted_ms]` in version 2, and one field more,
-a map of *options*, in versions 3 and 4. A record without options is written as version 2: it is shorter, and nearly all are so. Version 1,
-which had no kind, is still read. `arguments` stays encoded (a msgpack bin), so that a node passes it on to a worker without ever decoding
-what the user sent. A node passes on options that it does not know; one that changes what must be done with the record is a duty, and makes
-it version 4, which an older node refuses.
+Layout: two magic bytes, a version byte, then msgpack `[handler, kind, arguments, after, submitted_ms]` in version 2.
+Versions 3 and 4 add a map of *options*. Nearly all records have no options and are written as version 2, which is
+shorter. Version 1, which has no kind, is still read. `arguments` stays encoded as a msgpack bin, so a node passes it to
+a worker without decoding user data.
+
+A node preserves options that it does not know. An option that a node must not ignore is a *duty*. It makes the record
+version 4, which older nodes refuse.
 """
 
 from __future__ import annotations
@@ -29,32 +31,36 @@ VERSION_WITHOUT_KIND = 1
 HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
 HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
-RETRY_OF = "retry_of"  # option: the dead key that this task does anew
+RETRY_OF = "retry_of"  # option: the key of the dead task that this task retries
 CLAIMED = "claimed"  # option: the task may have started elsewhere, so it is claimed before it runs
-EXPIRES = "expires_ms"  # option, and a duty: wall clock from which on no run of it begins
-GUARANTEE = "guarantee"  # option: what the submit asked for, where the handler would not give it anyway
-ASKED = "asked"  # option of a renamed task whose attempts must not be promised less: what its submit asked for, "" for nothing
+EXPIRES = "expires_ms"  # option and duty: the wall-clock time from which no run may start
+GUARANTEE = "guarantee"  # option: the guarantee that the submit requested, if it differs from the handler's
+ASKED = "asked"  # option of a renamed task that keeps its old guarantee: the one that its submit requested, or ""
 TENANT = "tenant"  # option: the digest of the tenant ID, wherever the record has no header that names its queue
-FAILURES = "failures"  # option of a retry: rule -> how many attempts failed under it
+FAILURES = "failures"  # option of a retry: the number of failed attempts per retry rule
 TRACE = "trace"  # option: the `traceparent` of the span that submitted it
 METADATA = "metadata"  # option: `NewTask.metadata`
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
-ZONES = "zones"  # option in the stored record only: the time zones of the arguments, which older nodes must not see among them
+ZONES = "zones"  # option in the encoded record only: the arguments' time zones, kept apart for older nodes
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
-KIND_CHARACTERS_MAX = 100  # a label of its own is kept for each: kinds are names, not data
+KIND_CHARACTERS_MAX = 100  # each kind gets its own label, so kinds must be names rather than data
 _KEY = struct.Struct(">Q")
-# Many records are decoded as one array, with a separator between them: the three bytes of a head are three small numbers of msgpack.
+# Many records are decoded as one msgpack array, with a separator before each. The three bytes of a record's head parse
+# as three small integers.
 _ARRAY = struct.Struct(">BI")
 _FENCE = b"\xcf" + _KEY.pack(SEPARATOR)
 _BEFORE_EACH = tuple(enumerate([SEPARATOR, *HEAD]))
 KEY_MAX = 2**63 - 1
-_TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # of W3C
+_TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Envelope:
-    """`kind`: a part of the handler's work that is measured apart. `after`: the attempt whose failure produced this record, 0 at first.
-    `options`: what few records need, in plain msgpack data."""
+    """A task as it is stored in Kafka.
+
+    `kind` is a category of the handler's work that is measured separately. `after` is the attempt whose failure
+    produced this record, or 0. `options` holds rarely needed fields as plain msgpack data.
+    """
 
     handler: str
     arguments: bytes
@@ -65,12 +71,12 @@ class Envelope:
 
     @property
     def expires_ms(self) -> int:
-        """0: never."""
+        """The expiry time, or 0 if there is none."""
         return expiry_of(self.options)
 
     @property
     def trace(self) -> str:
-        """Empty: there is none."""
+        """The `traceparent`, or "" if there is none."""
         return trace_of(self.options)
 
     @property
@@ -79,7 +85,7 @@ class Envelope:
 
 
 def tenant_of(options: Mapping[str, Any]) -> str:
-    """Empty: nobody's."""
+    """Return the digest of the tenant ID, or "" if there is no tenant."""
     found = options.get(TENANT, "")
     return found if type(found) is str else ""
 
@@ -99,7 +105,7 @@ def trace_of(options: Mapping[str, Any]) -> str:
 
 
 def sound_trace(trace: object) -> str:
-    """Empty for all that is no `traceparent`: it goes on into headers, and no task is refused for it."""
+    """Return `trace` if it is a valid `traceparent`, otherwise "". It ends up in headers, but must not fail a task."""
     return trace if isinstance(trace, str) and _TRACEPARENT.fullmatch(trace) else ""
 
 
@@ -113,7 +119,7 @@ class Columns(NamedTuple):
 
 
 def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
-    """Raises `RecordError` when the record would be larger than `RECORD_BYTES_MAX` and `more_bytes`, or the kind is no name."""
+    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + more_bytes` or its kind is too long."""
     arguments, zones = split_zones(envelope.arguments)
     fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
     options = {**envelope.options, ZONES: zones} if zones else dict(envelope.options)
@@ -124,7 +130,7 @@ def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
 
 
 def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
-    """`encode_envelope` without options and without the value in between, for those who store a hundred thousand a second."""
+    """Encode a task without options. This fast path avoids building an `Envelope`."""
     if arguments[:1] == MARKER and split_zones(arguments)[1]:
         return encode_envelope(
             Envelope(handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms)
@@ -147,7 +153,7 @@ def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes
 
 
 def decode_envelope(value: bytes | None) -> Envelope:
-    """Raises `RecordError` for anything that is no envelope of a version that this node knows."""
+    """Decode a task. Raises `RecordError` unless `value` is an envelope of a known version."""
     if value is None or len(value) < 4 or value[:2] != MAGIC:
         raise RecordError("the record is not a Quorate task (magic bytes missing)")
     if not VERSION_WITHOUT_KIND <= value[2] <= VERSION:
@@ -159,7 +165,7 @@ def decode_envelope(value: bytes | None) -> Envelope:
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"the record's envelope is damaged: {type(error).__name__}") from error
     options: dict[str, Any] = {}
-    match value[2], fields:  # `str() as kind`: `str(kind)` would look for positions of str, at 0.7 us each
+    match value[2], fields:  # `str() as kind` is 0.7 us faster than the positional pattern `str(kind)`
         case 3 | 4, [
             str() as handler,
             str() as kind,
@@ -182,17 +188,20 @@ def decode_envelope(value: bytes | None) -> Envelope:
 
 
 def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
-    """All of `values` at once, for half the price; None if one of them is not plainly without options: then decode each."""
+    """Decode many envelopes at half the cost. Return None if any is a retry, has options or is invalid.
+
+    The caller must then decode them individually.
+    """
     count = len(values)
     try:
         fields = msgpack.unpackb(_FENCE.join([_ARRAY.pack(0xDD, 5 * count), *values]), use_list=False)  # type: ignore[list-item]
         handlers, kinds, arguments, afters, submitted_ms = zip(*fields[4::5], strict=True)
-    except Exception:  # as in `decode_envelope`, which finds the culprit
+    except Exception:  # `decode_envelope` will identify the damaged record
         return None
     if any(fields[at::5].count(value) != count for at, value in _BEFORE_EACH):
         return None
     if any(afters):
-        return None  # retries are looked at one by one
+        return None  # retries are decoded individually
     for column, expected in ((handlers, str), (kinds, str), (arguments, bytes), (afters, int), (submitted_ms, int)):
         if set(map(type, column)) != {expected}:
             return None
@@ -204,7 +213,7 @@ def encode_key(key: int) -> bytes:
 
 
 def decode_key(key: bytes | None) -> int:
-    """Raises `RecordError` unless `key` is 8 bytes of a number from 1 to `KEY_MAX`."""
+    """Decode a record key. Raises `RecordError` unless it is an 8-byte number from 1 to `KEY_MAX`."""
     if key is None or len(key) != 8:
         raise RecordError("the record's key is not a task key of 8 bytes")
     number: int = _KEY.unpack(key)[0]
@@ -219,7 +228,7 @@ def keys_or_zeros(keys: Sequence[bytes]) -> Sequence[int]:
 
 
 def decode_keys(keys: Sequence[bytes | None]) -> Sequence[int] | None:
-    """All of `keys` at once; None if one of them is no key."""
+    """Decode many record keys, or return None if any is not a task key."""
     try:
         joined = b"".join(keys)  # type: ignore[arg-type]
         if set(map(len, keys)) != {8}:  # type: ignore[arg-type]

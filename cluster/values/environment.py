@@ -1,4 +1,4 @@
-"""Variables whose names are almost those of settings: a slip of the pen (pure)."""
+"""Detects environment variables that look like misspelled settings (pure)."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from difflib import get_close_matches
 from quorate.cluster.values.settings import NodeSettings
 
 PREFIX = "QUORATE_"
-KAFKA = "QUORATE_KAFKA_"  # any property of its client may follow
-HTTP = "QUORATE_HTTP_AUTHORIZATION_"  # and the name of a service
+KAFKA = "QUORATE_KAFKA_"  # followed by any Kafka client property
+HTTP = "QUORATE_HTTP_AUTHORIZATION_"  # followed by the name of a service
 OTHERS = ("API", "CA", "CACHE", "CERTIFICATE", "NAME", "NODE", "SLOTS", "TOKEN")
 OF_WORKERS = ("WORKERS_CA", "WORKERS_CERTIFICATE", "WORKERS_KEY", "WORKERS_TOKEN")
 
 
 def without_effect(names: Iterable[str]) -> list[str]:
-    """A sentence for each."""
+    """Return a warning for each name that is close to a known variable but is not one."""
     settings = [one.metadata.get("env", f"{PREFIX}{one.name.upper()}") for one in fields(NodeSettings)]
     known = {*settings, *(f"{PREFIX}{name}" for name in (*OTHERS, *OF_WORKERS))}
     sentences = []

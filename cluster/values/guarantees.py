@@ -1,7 +1,8 @@
-"""What a submit may ask for in place of its handler's guarantee, and what of it has to stand in the record (pure).
+"""Validates the guarantee that a submit requests instead of its handler's (pure).
 
-A submit may only ask for more care: from at-least-once to either of the others. The option is written where it changes something, so that
-nearly all records stay as short as they are; the node that runs the task judges once more, by the handler that it has.
+A submit may only override at-least-once, with either of the other guarantees. The option is stored only if it changes
+something, which keeps most records short. The node that runs the task validates it again, against its own version of
+the handler.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from quorate.executor import Guarantee, Handler, HandlerError
 
 
 def parse_guarantee(text: str) -> Guarantee:
-    """Raises `Refused` that lists the three."""
+    """Return the guarantee with this name. Raises `Refused`, which lists the valid names."""
     try:
         return Guarantee(text)
     except ValueError:
@@ -20,9 +21,10 @@ def parse_guarantee(text: str) -> Guarantee:
 
 
 def guarantee_options(handler: Handler | None, default: Guarantee, wanted: str) -> dict[str, str]:
-    """Options of the envelope of a task whose submit wants this ("": nothing special). `default`: the cluster's, where the handler
-    says nothing. `handler` None: only another node has it, and that one judges. Raises `Refused` where the handler does not allow it, or
-    has no check that it would need.
+    """Return the envelope options for a submit that requests the guarantee `wanted`, or "" for no override.
+
+    `default` applies if the handler declares no guarantee. `handler` is None if only other nodes have it, and they
+    validate the request. Raises `Refused` if the handler does not allow the guarantee or lacks a required check.
     """
     if not wanted:
         return {}

@@ -1,9 +1,9 @@
-"""What ended on a node within about a second, as one record of the topic `<prefix>.history` (pure).
+"""A record of `<prefix>.history`: the runs that ended on one node within about a second (pure).
 
-Layout: two magic bytes, one version byte, then msgpack `[index, columns]`. The *index* says whose runs these are, how many, how many more
-were left out, from when to when, between which keys, of which handlers and in which states: who looks for something passes most blocks by
-without opening them. The *columns* are msgpack under zlib, one column for each field. Numbers stand as differences to the row before, and
-a column in which all are equal is that one number, so that a run that simply succeeded takes a few bytes.
+Layout: two magic bytes, a version byte, then msgpack `[index, columns]`. The *index* has the node, the numbers of
+recorded and omitted runs, the ranges of times and keys, the handlers and the states. A search can therefore skip most
+blocks without decompressing them. The *columns* are zlib-compressed msgpack, one per field. Keys and times are
+delta-encoded, and a constant column is stored as one number, so a successful run takes a few bytes.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ MAGIC = b"QH"
 VERSION = 1
 HEAD = MAGIC + bytes([VERSION])
 ERROR_BYTES_MAX = 500
-RUNS_MAX = 20_000  # of a block
-BLOCK_BYTES_MAX = 900_000  # below the broker's default size of a message
-WAIT_MS_MIN = -(2**40)  # submitted so long after it ended: no clock is that wrong
-COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # unpacked: who wrote more is no node
-LEVEL = 1  # of zlib: twice as fast as 6, and a tenth larger
+RUNS_MAX = 20_000  # per block
+BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
+WAIT_MS_MIN = -(2**40)  # no clock skew explains a lower value
+COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
+LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
 class RunState(StrEnum):
-    """How a run ended. But for the second and the last, its task ended with it."""
+    """How a run ended. All states except `FAILED` and `IN_DOUBT` also end the task."""
 
     DONE = "done"
-    FAILED = "failed"  # it runs again
+    FAILED = "failed"  # the task will be retried
     DEAD = "dead"
     ABANDONED = "abandoned"
     CANCELLED = "cancelled"
@@ -44,8 +44,11 @@ class RunState(StrEnum):
 
 
 class EndedRun(NamedTuple):
-    """One run of a task, or the end of one that never ran. `state`: a `RunState`, or the word of a newer node. `run_ms`: how long it ran, 0
-    if that was less than a millisecond or is not known. `again_ms`: when it runs again."""
+    """One run of a task, or the end of a task that never ran.
+
+    `state` is a `RunState`, or a value from a newer version. `run_ms` is 0 if the run took less than a millisecond or
+    was not measured. `again_ms` is when the retry is due.
+    """
 
     key: int
     handler: str
@@ -61,7 +64,7 @@ class EndedRun(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryBlock:
-    """`left_out`: so many more succeeded on `node` within this time, and are not told one by one. `columns`: packed."""
+    """A block's index and compressed `columns`. `left_out` counts successful runs that were not recorded."""
 
     node: str
     count: int
@@ -75,7 +78,7 @@ class HistoryBlock:
     columns: bytes
 
     def runs(self) -> list[EndedRun]:
-        """In the order in which they ended. Raises `RecordError`."""
+        """Decode the runs, in the order in which they ended. Raises `RecordError`."""
         try:
             opened = zlib.decompressobj()
             keys, handlers, kind_names, kinds, states, attempts, submitted, ended, run_ms, errors, again = (
@@ -107,7 +110,7 @@ class HistoryBlock:
 
 
 def encode_blocks(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> Iterator[bytes]:
-    """As many as it takes; nothing for no runs."""
+    """Encode runs in as many blocks as the size limits require, or none if there are no runs."""
     if not runs:
         return
     if len(runs) <= RUNS_MAX and (
@@ -121,11 +124,11 @@ def encode_blocks(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> Ite
 
 
 def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> bytes:
-    """Of at least one run."""
+    """Encode one block. `runs` must not be empty."""
     keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again = zip(*runs, strict=True)
     handler_names, kind_names, state_names = (tuple(dict.fromkeys(names)) for names in (handlers, kinds, states))
     waits = list(map(sub, ended, submitted))
-    if min(waits) < WAIT_MS_MIN:  # the record was written by a stranger
+    if min(waits) < WAIT_MS_MIN:  # another program wrote the task's record
         waits = [max(0, wait) for wait in waits]
     columns = (
         _differences(keys),
@@ -145,7 +148,7 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
 
 
 def decode_block(value: bytes) -> HistoryBlock:
-    """Its index is read, its columns stay packed. Raises `RecordError`."""
+    """Decode a block's index, leaving its columns compressed. Raises `RecordError`."""
     if value[:2] != MAGIC:
         raise RecordError("the record is not a Quorate history record (magic bytes missing)")
     if value[2:3] != HEAD[2:]:
@@ -185,12 +188,12 @@ def decode_block(value: bytes) -> HistoryBlock:
 
 
 def _differences(numbers: Sequence[int]) -> list[int]:
-    """The first, and then how much more each is than the one before."""
+    """Return the first number, followed by the difference between each number and its predecessor."""
     return [numbers[0], *map(sub, numbers[1:], numbers)]
 
 
 def _places(values: Sequence[str], names: Sequence[str]) -> int | list[int]:
-    """Of each among the names."""
+    """Return the index of each value in `names`, or just 0 if there is only one name."""
     if len(names) == 1:
         return 0
     places = {name: at for at, name in enumerate(names)}

@@ -1,7 +1,7 @@
-"""How Kafka is reached: the addresses of its brokers, and what a secured one wants to see. Each client of a node is made from it (pure).
+"""The broker addresses and client properties from which all of a node's Kafka clients are created (pure).
 
-A password is in here as text, because the client library wants it so. It is shown nowhere: neither by `repr` nor in a message that went
-through `without_secrets`.
+Passwords are held as plain text, because the client library requires it. They appear neither in `repr` nor in messages
+that have passed through `without_secrets`.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ SECURITY_PREFIXES = ("security.", "sasl.", "ssl.")
 
 @dataclass(frozen=True, slots=True, repr=False)
 class KafkaAccess:
-    """`addresses`: "host:port[,host:port]". `properties`: (name, value) each, as librdkafka names them. `str()` gives the addresses."""
+    """Comma-separated `host:port` addresses, and properties under librdkafka's names. `str()` returns the addresses."""
 
     addresses: str
     properties: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def of(cls, kafka: KafkaAccess | str) -> KafkaAccess:
-        """Programs written for 0.1 pass the addresses alone."""
+        """Accept plain addresses too, which programs written for version 0.1 pass."""
         return cls(kafka) if isinstance(kafka, str) else kafka
 
     @classmethod
@@ -31,11 +31,14 @@ class KafkaAccess:
         return cls(addresses, tuple(sorted(properties.items())))
 
     def client(self, own: Mapping[str, Any]) -> dict[str, Any]:
-        """The settings of one client. `own`: what the caller needs; operators may change only what no promise rests on."""
+        """Return one client's configuration. The operator's properties override the caller's `own`.
+
+        `kafka_properties.py` has already refused any property on which a guarantee depends.
+        """
         return {**own, **dict(self.properties), "bootstrap.servers": self.addresses}
 
     def get(self, name: str) -> str:
-        """One property; "" when it is not set."""
+        """Return a property, or "" if it is not set."""
         return dict(self.properties).get(name, "")
 
     @property
@@ -45,7 +48,7 @@ class KafkaAccess:
 
     @property
     def user(self) -> str:
-        """Whom the broker sees, in words."""
+        """A description of the identity that the broker sees, for error messages."""
         if self.protocol.startswith("SASL"):
             name = self.get("sasl.username") or self.get("sasl.oauthbearer.client.id")
             return f"the user {name!r}" if name else "this node's token"

@@ -1,7 +1,7 @@
-"""The properties of Kafka's clients as operators give them, and which of them are refused (pure, but for reading the files that they name).
+"""Parses and validates the Kafka client properties that operators set (pure, except for reading files).
 
-They come from a properties file as Java clients have it, from a table of the node's config file, and from the environment. Names are those
-of librdkafka, which mostly are Java's; what a Java client says in another way (a login module's line) is translated.
+Properties come from a Java properties file, a table in the node's config file, and the environment. They use
+librdkafka's names, which mostly match Java's. Java-only forms, such as `sasl.jaas.config`, are translated.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.executor.text_files import UnreadableFile, read_text_file
 ENVIRONMENT = "QUORATE_KAFKA_"
 PAGE = "see docs/operate/kafka.md"
 NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
-# Kubernetes tells each container about a service "quorate-kafka" by such variables.
+# Kubernetes sets such variables in every container if there is a service named "quorate-kafka".
 OF_KUBERNETES = re.compile(r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)")
 SAME = {"sasl.mechanism": "sasl.mechanisms", "metadata.broker.list": "bootstrap.servers"}
 ONLY_OF_JAVA = (
@@ -78,7 +78,10 @@ REFUSED = {
 
 
 def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str]) -> KafkaAccess:
-    """`properties` win over those of `file`, and `addresses` over `bootstrap.servers` of both. Raises `SettingsError`."""
+    """Merge the Kafka settings. Raises `SettingsError`.
+
+    `properties` override those in `file`, and `addresses` overrides `bootstrap.servers` in both.
+    """
     merged = overlaid(read_properties_file(file) if file is not None else {}, properties)
     refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged]
     if refused:
@@ -94,7 +97,7 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
 
 
 def overlaid(properties: Mapping[str, str], winning: Mapping[str, str]) -> dict[str, str]:
-    """`winning` in place of what says the same, also by another name or by a file. Raises `SettingsError`."""
+    """Merge properties. `winning` also overrides aliases and `.file` variants. Raises `SettingsError`."""
     merged = _translated(properties)
     for name, value in _translated(winning).items():
         merged.pop(name.removesuffix(".file") if name.endswith(".file") else f"{name}.file", None)
@@ -103,7 +106,10 @@ def overlaid(properties: Mapping[str, str], winning: Mapping[str, str]) -> dict[
 
 
 def properties_of_environment(environment: Mapping[str, str]) -> dict[str, str]:
-    """QUORATE_KAFKA_SASL_USERNAME is `sasl.username`. QUORATE_KAFKA_CONFIG is a setting of its own: the file."""
+    """Return the properties in the environment, such as `sasl.username` from QUORATE_KAFKA_SASL_USERNAME.
+
+    QUORATE_KAFKA_CONFIG is not a property: it names the properties file.
+    """
     found: dict[str, str] = {}
     for variable, value in environment.items():
         name = variable.removeprefix(ENVIRONMENT)
@@ -114,7 +120,7 @@ def properties_of_environment(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def properties_of_table(table: Mapping[str, Any], where: str, prefix: str = "") -> dict[str, str]:
-    """Of a TOML table, where `sasl.username = "x"` is a table in a table. Raises `SettingsError`."""
+    """Flatten a TOML table, in which `sasl.username = "x"` is a nested table. Raises `SettingsError`."""
     found: dict[str, str] = {}
     for part, value in table.items():
         name = prefix + part
@@ -130,7 +136,7 @@ def properties_of_table(table: Mapping[str, Any], where: str, prefix: str = "") 
 
 
 def read_properties_file(path: Path) -> dict[str, str]:
-    """As Java reads it, and whatever editor saved it. Raises `SettingsError`, which names a line and never quotes its value."""
+    """Parse a Java properties file. Raises `SettingsError`, which names the line but never quotes its value."""
     try:
         text = read_text_file(path, or_latin_1=True)  # Java's own encoding for these files
     except UnreadableFile as error:
@@ -146,7 +152,7 @@ def read_properties_file(path: Path) -> dict[str, str]:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Without comments; a backslash at the end joins the next line."""
+    """Yield each line with its number, skipping comments and joining lines that end in a backslash."""
     begun, first = "", 0
     for number, raw in enumerate(re.split(r"\r\n|\n|\r", text), 1):
         line = raw.lstrip(" \t\f")
@@ -183,10 +189,10 @@ def _checked_name(name: str, where: str) -> str:
 
 
 def _translated(given: Mapping[str, str]) -> dict[str, str]:
-    """Under librdkafka's names. Raises `SettingsError`."""
+    """Translate properties to librdkafka's names. Raises `SettingsError`."""
     found = {SAME.get(name, name): value for name, value in given.items() if name not in ONLY_OF_JAVA}
     if found.get("ssl.endpoint.identification.algorithm") == "":
-        found["ssl.endpoint.identification.algorithm"] = "none"  # Java's way to say so
+        found["ssl.endpoint.identification.algorithm"] = "none"  # Java disables it with an empty value
     login = found.pop("sasl.jaas.config", None)
     if login is not None:
         options = {name: _unquoted(value) for name, value in LOGIN.findall(login)}
@@ -199,7 +205,10 @@ def _translated(given: Mapping[str, str]) -> dict[str, str]:
 
 
 def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """`x.file` names the file that holds `x`. Raises `SettingsError`, without the name of that file: some give the password itself."""
+    """Replace each property `x.file` with `x`, read from that file.
+
+    Raises `SettingsError` without the file's name, because users sometimes give the password itself there.
+    """
     for name, value in properties.items():
         held = name.removesuffix(".file")
         if held == name or name.startswith("sasl.oauthbearer.assertion."):  # the library reads these itself

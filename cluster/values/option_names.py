@@ -1,6 +1,6 @@
-"""Names that look like options of a task: as other task systems call them, or mistyped (pure).
+"""Recognizes arguments that look like task options, either misspelled or named as in other task queues (pure).
 
-Nobody who writes `client.submit("mail", "a", countdown=3600)` wants the handler to be given a countdown, now.
+A caller who writes `client.submit("mail", "a", countdown=3600)` wants a delay, not an argument named `countdown`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from functools import lru_cache
 from quorate.cluster.values.task import TASK_OPTIONS
 
 OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}
-APART = {"tenant"}  # version 0.1 had no such option: among the arguments of a call it is one of them
+APART = {"tenant"}  # not an option in version 0.1, so as a keyword of `submit` it stays an argument
 _OF_THE_HANDLER = "it is an option of the handler: use @handler({}=...)"
 ELSEWHERE = {
     "countdown": "did you mean 'delay_s'?",
@@ -25,13 +25,13 @@ ELSEWHERE = {
     "retries": _OF_THE_HANDLER.format("retry"),
     "timeout": _OF_THE_HANDLER.format("timeout_s"),
 }
-DISTINCT = sorted(name for name in OPTIONS - APART if len(name) > 4)  # shorter ones are close to half of all words
+DISTINCT = sorted(name for name in OPTIONS - APART if len(name) > 4)  # shorter names resemble too many words
 ALIKE = 0.85
 
 
 @lru_cache(maxsize=1024)
 def meant_option(name: str) -> str:
-    """What to say to somebody who gave an argument of this name; empty: it does not look like an option."""
+    """Return a hint for an argument with this name, or "" if it does not look like an option."""
     if name in ELSEWHERE:
         return ELSEWHERE[name]
     close = get_close_matches(name, DISTINCT, 1, ALIKE)

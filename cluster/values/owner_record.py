@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-NOBODY = -1  # what the first record names
+NOBODY = -1  # the `after` of the first record
 
 
 class LedgerLoss(NamedTuple):

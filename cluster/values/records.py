@@ -1,4 +1,4 @@
-"""Records as they are read: where they stand, and what stands there."""
+"""Kafka records as they are read and dispatched, and their positions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PartitionId = tuple[str, int]  # topic and number
 
 
 class Span(NamedTuple):
-    """Offsets from `first` up to and without `stop`."""
+    """The offsets in `[first, stop)`."""
 
     first: int
     stop: int
@@ -82,7 +82,7 @@ class StoredRecord(NamedTuple):
 
 
 def parse_place(text: str) -> tuple[int, int] | None:
-    """(partition, offset), or None if it is no place."""
+    """Parse "PARTITION:OFFSET", or return None if the text has another form."""
     partition, colon, offset = text.partition(":")
     if (
         not (colon and partition.isdecimal() and offset.isdecimal() and text.isascii())

@@ -23,21 +23,21 @@ from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.topics import PRIORITIES
 
-UNIQUE_CHARACTERS_MAX = 1000  # the ledger takes 1024, with the word before it
+UNIQUE_CHARACTERS_MAX = 1000  # the ledger allows 1024, including a prefix
 TENANT_BYTES = 8  # of a digest; among a million tenants, two share a queue with a chance of 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
-NEAR = 0.7  # of 1.0, which is the same word
+NEAR = 0.7  # the least similarity for a suggestion; 1.0 means identical
 
 
 def no_handler(name: str, known: Collection[str], when: str = "") -> str:
-    """With the nearest name, where one is near. `when`: "now", where it may come later."""
+    """Return the message for an unknown handler, suggesting a similar name. `when` is "now" if it may appear later."""
     near = get_close_matches(name, known, 1, NEAR)
     meant = f"; did you mean {near[0]!r}?" if near else ""
     return f"no node has a handler {name!r}{when and ' '}{when}; there are: {', '.join(sorted(known)) or 'none'}{meant}"
 
 
 def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitted | None:
-    """`known`: the handlers that some node has."""
+    """Return a refusal if the priority is invalid or the handler is not among those `known` in the cluster."""
     if handler not in known:
         return Submitted(key=0, error=no_handler(handler, known), code="unknown-handler")
     if priority not in PRIORITIES:
@@ -68,7 +68,7 @@ def unique_until_ms(task: NewTask, due_ms: int) -> int:
 
 
 def still_unique(value: str, key: int) -> str:
-    """Why a unique value is not free yet."""
+    """Return the message for a unique value that cannot be freed yet."""
     return (
         f"{value!r} belongs to task {key}, which has not ended: wait for it (`quorate wait {key}`) or cancel it (`quorate cancel {key}`), "
         "then free the value"
@@ -76,7 +76,10 @@ def still_unique(value: str, key: int) -> str:
 
 
 def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitted | None:
-    """`high_water`: all keys below were handed out. `is_behind`: others may have handed out more."""
+    """Return a refusal if the key is not known to have been issued.
+
+    All keys below `high_water` were issued. `is_behind` means that this replica may lag, so more may have been.
+    """
     if not key or 0 < key < high_water:
         return None
     if is_behind and 0 < key <= KEY_MAX:

@@ -1,7 +1,8 @@
-"""A schedule: a task that comes again, and what is done about fire times that were missed or find the last run still at work.
+"""The definition of a schedule, and its policies for missed and overlapping firings.
 
-It is one plain value from the client to the ledger. `checked` is asked by the node that takes it, before the ledger hears of it; so what
-a cron expression or a time zone is may change with a library, and the replicas still agree.
+The same plain value travels from the client to the ledger. The receiving node validates it with `checked`
+(`engine/schedules/schedule_check.py`) before it proposes it. Replicas therefore agree even if their libraries accept
+different cron expressions or time zones.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import enum
 import re
 from dataclasses import dataclass
 
-# Of each cron field: its unit, the period after which its count restarts, and how many values it has
+# For each cron field: its unit, the period after which its count restarts, and its number of values.
 _CRON_FIELDS = (
     ("minute", "hour", 60),
     ("hour", "day", 24),
@@ -21,19 +22,19 @@ _CRON_FIELDS = (
 
 
 class Misfire(enum.StrEnum):
-    """What becomes of fire times that nobody could fire within a minute: no leader, no Kafka, the whole cluster down."""
+    """The policy for fire times that were missed by more than a minute, such as during an outage."""
 
     SKIP = "skip"
-    ONCE = "once"  # the newest of them is run
-    ALL = "all"  # each, the newest thousand at most
+    ONCE = "once"  # run the latest
+    ALL = "all"  # run each, up to the latest 1,000
 
 
 class Overlap(enum.StrEnum):
-    """What becomes of a fire time that finds the task of the last one not yet executed."""
+    """The policy for a firing whose previous task has not finished."""
 
     ALLOW = "allow"
     SKIP = "skip"
-    QUEUE = "queue"  # its turn comes when the last was executed
+    QUEUE = "queue"  # run after the previous task has finished
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,5 +1,8 @@
-"""The separator of records that `envelope.py` decodes as one array. It is known to this process only, so no record, however it is made,
-reaches into the next. This is the one place of chance among the values."""
+"""The separator between records that `envelope.py` decodes as one array.
+
+It is random and known only to this process, so a crafted record cannot extend into the next one. This is the only
+randomness in `values/`.
+"""
 
 from __future__ import annotations
 

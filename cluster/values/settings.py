@@ -1,7 +1,7 @@
-"""The settings of one node: a frozen value, checked once, before anything is started.
+"""The settings of one node, as an immutable value that is validated before anything starts.
 
-Each field of `NodeSettings` is the one definition of a setting. The flags of `quorate node`, $QUORATE_.. and the keys of its config file
-derive from it (`cli/derived_options.py`), so a new setting is a field here, and what uses it.
+Each field of `NodeSettings` is the single definition of a setting. The flags of `quorate node`, the `QUORATE_*`
+variables and the keys of the config file are derived from it (`cli/derived_options.py`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.executor import Guarantee
 from quorate.executor.task import LogForm
 from quorate.executor.text_files import UnreadableFile, read_text_file
 
-RESULT_TTL_S = 86_400.0  # a day: who has not asked by then mostly never does
+RESULT_TTL_S = 86_400.0  # results that are not fetched within a day rarely are later
 YEAR_S = 366 * 86_400.0
 
 
@@ -51,7 +51,7 @@ class NodeSettings:
             "Kafka client properties file in Java format, for TLS and SASL settings. Or set QUORATE_KAFKA_<PROPERTY>."
         ),
     )
-    kafka_properties: Mapping[str, str] = field(default_factory=dict, repr=False)  # of the environment and [kafka]
+    kafka_properties: Mapping[str, str] = field(default_factory=dict, repr=False)  # from the environment and [kafka]
     handlers: tuple[str, ...] = field(
         default=(),
         metadata=about(
@@ -373,8 +373,10 @@ def _next_port(listen: str) -> str:
 
 
 def read_settings(path: Path, known: Set[str], switches: Set[str] = frozenset()) -> dict[str, str]:
-    """The settings of a TOML file by option name; lists become comma-separated text. `switches` of the known ones are
-    true or false. Those of the table [kafka] are named as in "kafka.sasl.username". Raises `SettingsError`.
+    """Return the settings in a TOML file as text, by option name. Raises `SettingsError`.
+
+    Lists become comma-separated text. `switches` are the boolean options among the `known` ones. Entries of the table
+    [kafka] get names such as "kafka.sasl.username".
     """
     try:
         found = tomllib.loads(read_text_file(path))

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, fields
 
 from quorate.cluster.values.definition import about
 
-UNIQUE_FOR_S = 86_400.0  # a day: an order that comes twice mostly does so within minutes
+UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
 UNIQUE_LEAST_S = 0.001  # stands for `unique_for_s=0`, because 0 on the wire means the default
 
 

@@ -1,7 +1,7 @@
-"""When a task is to run: what a submit may say of it (pure).
+"""Parses and validates a task's delay, start time and expiry (pure).
 
-A delayed task waits on the delay tiers (`delay_tiers.py`) until it is due, by the clock of the node that holds it then. Two kinds are
-told apart by what happens then: it *runs*, ahead of all that waits in its lane, or it is *queued again* like any new task.
+A delayed task waits in the delay tiers (`delay_tiers.py`) until it is due, by the clock of the node that holds it then.
+It then either runs ahead of the queued tasks in its lane, or is requeued like a new task.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ class WhenDue(enum.StrEnum):
 
 
 def wall_ms(at: datetime) -> int:
-    """Rounded up. Raises `Refused` for one without a time zone, or before 1970."""
-    if not isinstance(at, datetime):  # typed so, but not every program is checked
+    """Return milliseconds since the Unix epoch, rounded up. Raises `Refused` for a naive time or one before 1970."""
+    if not isinstance(at, datetime):  # not every caller is type-checked
         raise Refused(f"at={at!r}: give a datetime with its time zone")
     if at.utcoffset() is None:
         raise Refused(
@@ -44,7 +44,7 @@ def find_zone(name: str) -> ZoneInfo:
     """Return the IANA time zone with this name, in any letter case. Raises `Refused`."""
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, LookupError):  # what bad names, folders and missing files raise
+    except (ValueError, OSError, LookupError):  # invalid names, directories and missing files
         for known in available_timezones():
             if known.lower() == name.lower() and known != name:
                 return ZoneInfo(known)
@@ -78,7 +78,7 @@ def _iso(time: datetime) -> str:
 
 
 class Times(NamedTuple):
-    """By the wall clock. `due_ms` None: it is not delayed. `expires_ms` 0: never."""
+    """A task's wall-clock times. `due_ms` is None without a delay, and `expires_ms` is 0 without an expiry."""
 
     due_ms: int | None = None
     expires_ms: int = 0
@@ -88,7 +88,7 @@ NO_TIMES = Times()
 
 
 def times_of(task: NewTask, now_ms: float) -> Times:
-    """By the clock that says `now_ms`. It expires so long after now, or after it is due. Raises `Refused`."""
+    """Return a task's due and expiry times. Expiry counts from `now_ms` or a later due time. Raises `Refused`."""
     if not (task.delay_s or task.at_ms or task.expires_s):
         return NO_TIMES
     hour_ms = _due_ms(task, now_ms) if task.delay_s or task.at_ms else None
@@ -100,7 +100,7 @@ def times_of(task: NewTask, now_ms: float) -> Times:
 
 
 def _due_ms(task: NewTask, now_ms: float) -> int:
-    """A time that has passed is one."""
+    """Return the due time, which may be in the past."""
     if task.delay_s and task.at_ms:
         raise Refused("a delay and a time were both given: use one")
     if task.when_due not in tuple(WhenDue):

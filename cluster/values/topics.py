@@ -35,17 +35,17 @@ def results_topic(prefix: str) -> str:
 
 
 def history_topic(prefix: str) -> str:
-    """What ended lately."""
+    """Return the topic of recently finished runs."""
     return f"{prefix}.history"
 
 
 def delay_topic(prefix: str, wait_s: int | None) -> str:
-    """The tier whose records wait so long; None: those that are due soon."""
+    """Return the topic of the tier with this wait, or of the near tier for None."""
     return f"{prefix}.delay.near" if wait_s is None else f"{prefix}.delay.{wait_s}s"
 
 
 def delay_topics(prefix: str) -> dict[str, int | None]:
-    """Topic -> how long its records wait there."""
+    """Return the wait of each delay tier, by topic."""
     return {delay_topic(prefix, wait_s): wait_s for wait_s in (None, *TIERS_S)}
 
 
@@ -76,7 +76,7 @@ def is_owner_topic(topic: str) -> bool:
 
 
 def is_tier(topic: str) -> bool:
-    """Its records wait, so its partitions share out moves and no work."""
+    """Return whether this is a delay tier other than the near tier. Its records are only moved on, never run."""
     return ".delay." in topic and not topic.endswith(".near")
 
 
@@ -89,7 +89,7 @@ def is_results_topic(topic: str) -> bool:
 
 
 def is_history_topic(topic: str) -> bool:
-    """One partition: a record a second and node, which are read in their order."""
+    """Return whether this is the history topic. One partition keeps its records, one per node and second, in order."""
     return topic.endswith(".history")
 
 
