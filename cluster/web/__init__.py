@@ -1,1 +1,1 @@
-"""The web page of a node, its metrics, and what orchestrators ask it, on one port."""
+"""A node's HTTP server: the web UI, metrics and health probes on one port."""

@@ -1,6 +1,7 @@
-"""What a visitor may do on the page, each by the call that `quorate` has for it, and with the visitor's name (shell).
+"""The actions of the web UI, which make the same client calls as the CLI, in the visitor's name (shell).
 
-An act on many tasks tells how far it is after each slice. It may be cut off and begun again: nothing is retried twice.
+An action on many tasks reports its progress after each batch. It can be interrupted and started again: no task is
+retried twice.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from quorate.cluster.web.lists import dead_filter, key_of
 KEYS_A_TURN = 1000
 
 Asked = Mapping[str, Any]
-Told = AsyncIterator[str]  # sentences; the last one says what came of it
+Told = AsyncIterator[str]  # progress messages; the last one is the outcome
 
 
 async def cancel(client: AsyncClient, asked: Asked, who: str) -> Told:
@@ -153,7 +154,7 @@ ACTS: Mapping[str, Callable[[AsyncClient, Asked, str], Told]] = {
 
 
 def subject_of(asked: Asked) -> str:
-    """What it is done to, for the log."""
+    """Return the action's parameters, shortened for the log."""
     return json.dumps({name: value for name, value in asked.items() if name != "act"}, ensure_ascii=True)[:500]
 
 

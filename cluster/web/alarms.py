@@ -1,4 +1,4 @@
-"""What needs a person, as sentences that say what to do, the worst first (pure)."""
+"""The alarms of the web UI: problems that need an operator's attention (pure)."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ STALL_S = 60.0
 
 
 class Level(StrEnum):
-    BAD = "bad"  # work is held up, or may be soon
-    ODD = "odd"  # somebody should look
-    NOTE = "note"  # as somebody wanted it
+    BAD = "bad"  # work is blocked, or soon may be
+    ODD = "odd"  # an operator should investigate
+    NOTE = "note"  # an intended state, such as a pause
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
-    """`page`: where more of it stands."""
+    """One alarm. `page` names the page of the web UI that has the details."""
 
     level: Level
     text: str
@@ -37,7 +37,10 @@ def alarms(
     machines: Sequence[MachineView],
     now_ms: int,
 ) -> list[Alarm]:
-    """`nodes`: of all members, and the one that was asked first. `machines`: as `quorate doctor` sees them."""
+    """Return the alarms, most severe first.
+
+    `nodes` has all members, with the serving node first. `machines` are the reports that `quorate doctor` also uses.
+    """
     found = [
         *_of_members(nodes, machines, now_ms),
         *_of_lanes([one.value for one in lanes if one.value is not None], now_ms),

@@ -1,11 +1,11 @@
-"""What is answered under which path (shell).
+"""The routes of a node's HTTP server (shell).
 
-| path | for whom |
+| Path | Purpose |
 |---|---|
-| /livez, /readyz | orchestrators: whether to restart this node, whether to send it work. They ask nobody |
-| /metrics | a metrics system |
-| /, /page/ | the page: files, which hold no data |
-| /live, /list/NAME, /act, /session | what the page asks for |
+| /livez, /readyz | Liveness and readiness probes, which contact no other node |
+| /metrics | Prometheus metrics |
+| /, /page/ | The static files of the web UI, which contain no cluster data |
+| /live, /list/NAME, /act, /session | The web UI's data, actions and login |
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from quorate.consensus import ConsensusError
 from quorate.executor.errors import ExecutorError
 
 FILES = Path(__file__).parent / "page"
-BODY_BYTES_MAX = 1_000_000  # of an act: the keys of a page that was chosen as a whole
+BODY_BYTES_MAX = 1_000_000  # per action; enough for the keys of a fully selected page
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -59,7 +59,7 @@ class _Refused(Exception):
 
 
 class WebApp:
-    """`app` speaks ASGI. Until the node has started it only answers probes."""
+    """Builds the ASGI application, `app`. Until the node has started, it serves only probes and static files."""
 
     def __init__(self, settings: NodeSettings, node: Node, access: PageAccess) -> None:
         self._node, self._access = node, access
@@ -86,17 +86,17 @@ class WebApp:
         return PlainTextResponse(f"{why or 'ok'}\n", 503 if why else 200)
 
     def close(self) -> None:
-        """In the event loop: open streams end."""
+        """End all open streams. Call this in the event loop."""
         self._feeds.close()
 
     def _scraped(self, request: Request) -> Response:
-        """Not async: Starlette gives it a thread, as it waits for those of the node."""
+        """Serve the metrics. This waits for the node's threads, so it is not async and runs in a worker thread."""
         self._admitted(self._access.reader, request)
         text, content_type = self._metrics.text(request.headers.get("accept", ""))
         return Response(text, media_type=content_type)
 
     async def _session(self, request: Request) -> Response:
-        """Who the visitor is; a token is taken and kept in a cookie, or forgotten."""
+        """Describe the visitor (GET), log in by storing a token in a cookie (POST), or log out (DELETE)."""
         if request.method == "DELETE":
             response = Response(status_code=204)
             response.delete_cookie(COOKIE, httponly=True, samesite="strict")
@@ -141,7 +141,7 @@ class WebApp:
         return JSONResponse(await look(await self._calls.client(visitor), request.query_params))
 
     async def _act(self, request: Request) -> Response:
-        """Answers a line for each step, {"told": ..} or {"error": ..}: an act may concern a million tasks."""
+        """Run an action and stream a JSON line per step, with "told" or "error". It may cover a million tasks."""
         visitor = self._admitted(self._access.actor, request)
         asked = await _body(request)
         act = ACTS.get(str(asked.get("act")))
@@ -175,7 +175,7 @@ async def _index(_request: Request) -> Response:
 
 
 async def _body(request: Request) -> dict[str, Any]:
-    """A stranger's page can send no JSON without being asked first whether it may."""
+    """Parse a JSON object. Requiring the JSON content type forces a CORS preflight on cross-origin requests."""
     if request.headers.get("content-type", "").partition(";")[0] != "application/json":
         raise _Refused(Refusal(status=415, why="the Content-Type must be application/json"))
     data = b""
@@ -202,7 +202,7 @@ async def _say_error(_request: Request, error: Exception) -> Response:
 
 
 class _WithHeaders:
-    """Each answer says that browsers may load nothing else, and show it nowhere else."""
+    """Middleware that adds the security headers in `HEADERS` to every response."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

@@ -1,7 +1,7 @@
-"""The live parts of the page: each is put together every other second while somebody looks at it, once for all who do (shell).
+"""Streams the live parts of the web UI. A part is built once for all its readers, and only while it has any (shell).
 
-A part that costs more comes less often, so that a page of fifty nodes takes no more of this node than one of three. A reader that is slow
-misses states in between and gets the newest.
+An expensive part is built less often, so that a cluster of fifty nodes costs this node no more than one of three. A
+slow reader skips intermediate states and gets the newest.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from quorate.cluster.web.snapshots import Json
 from quorate.consensus import ConsensusError
 from quorate.executor.errors import ExecutorError
 
-COST_SHARE = 0.02  # of a core, for one part
-SILENCE_S = 15.0  # then a comment is sent, or nobody would notice a reader that is gone
+COST_SHARE = 0.02  # the share of a core that one part may use
+SILENCE_S = 15.0  # keepalive interval; without it, a disconnected reader would go unnoticed
 READERS_MAX = 100
 
 _log = logging.getLogger(__name__)
@@ -29,20 +29,20 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """`make`: it, for a visitor who may read."""
+    """One live part of the page. `make` builds its data, using the credentials of a visitor with read access."""
 
     make: Callable[[Visitor], Awaitable[Json]]
     every_s: float = 2.0
 
 
 class _Feed:
-    """`newest` is replaced, and `has_news` with it."""
+    """The newest state of one part. Each update sets `has_news` and replaces it with a new event."""
 
     def __init__(self) -> None:
         self.readers = 0
         self.newest = ""
         self.has_news = asyncio.Event()
-        self.is_wanted = asyncio.Event()  # sooner than it would come
+        self.is_wanted = asyncio.Event()  # set to request an early update
         self.task: asyncio.Task[None] | None = None
 
     def tell(self, text: str) -> None:
@@ -52,7 +52,7 @@ class _Feed:
 
 
 class Feeds:
-    """`parts`: by name. For one event loop."""
+    """The feeds of the named `parts`. Use it from one event loop only."""
 
     def __init__(self, parts: Mapping[str, Part]) -> None:
         self._parts = parts
@@ -62,25 +62,25 @@ class Feeds:
 
     @property
     def is_full(self) -> bool:
-        """Each reader holds a connection."""
+        """Whether the limit on readers is reached. Each reader holds a connection."""
         return self._readers >= READERS_MAX
 
     def knows(self, names: Sequence[str]) -> bool:
         return bool(names) and set(names) <= self._parts.keys()
 
     def refresh(self) -> None:
-        """Something was changed on the page: whoever did it looks for it there."""
+        """Update all feeds now, so that a visitor sees the effect of an action."""
         for feed in self._feeds.values():
             feed.is_wanted.set()
 
     def close(self) -> None:
-        """All streams end."""
+        """End all streams."""
         self._is_closed = True
         for feed in self._feeds.values():
             feed.tell(feed.newest)
 
     async def stream(self, names: Sequence[str], visitor: Visitor) -> AsyncIterator[str]:
-        """Server-sent events, named by their part, until the reader is gone."""
+        """Yield server-sent events, each named after its part, until the reader disconnects."""
         self._readers += 1
         feeds = {name: self._join(name, visitor) for name in names}
         try:
@@ -125,7 +125,7 @@ class Feeds:
                 told = await part.make(visitor)
             except (QuorateError, ConsensusError, ExecutorError) as error:
                 told = {"error": str(error)}
-            except Exception as error:  # our own fault: it is traced in the log, and the page goes on
+            except Exception as error:  # a bug: log it and keep the page working
                 _log.exception("page_part_failed")
                 told = {"error": f"could not load this part of the page: {type(error).__name__}"}
             feed.tell(json.dumps({"at_ms": int(time.time() * 1000), **told}))

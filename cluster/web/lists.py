@@ -1,6 +1,6 @@
-"""What the page shows of single tasks: looked up when somebody asks, newest first, and never longer than a person waits (shell).
+"""The lists and task details of the web UI, which are queried on request and limited in size and time (shell).
 
-Keys are text here: a browser rounds numbers of more than 53 bits.
+Keys are sent as strings, because JavaScript rounds integers of more than 53 bits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Asked = Mapping[str, str]
 
 
 async def runs(client: AsyncClient, asked: Asked) -> Json:
-    """What ended lately, the newest first. `cursor`: where the next look goes on."""
+    """Return recently finished runs, newest first, and the `cursor` at which to continue."""
     deadline = time.monotonic() + LOOK_S
     chosen = TaskFilter(
         handler=asked.get("handler", ""),
@@ -54,7 +54,7 @@ async def runs(client: AsyncClient, asked: Asked) -> Json:
 
 
 async def task(client: AsyncClient, asked: Asked) -> Json:
-    """All that is known of one key."""
+    """Return everything that is known about one task."""
     key = key_of(asked.get("key", ""))
     zone = asked.get("zone_s", "")
     zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
@@ -88,7 +88,7 @@ async def task(client: AsyncClient, asked: Asked) -> Json:
 
 
 async def dead(client: AsyncClient, asked: Asked) -> Json:
-    """The newest that fit; `looked` of `total` records were looked at."""
+    """Return the newest matching dead tasks among the `looked` of `total` records that were scanned in time."""
     deadline = time.monotonic() + LOOK_S
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
@@ -111,13 +111,13 @@ async def dead(client: AsyncClient, asked: Asked) -> Json:
 
 
 async def delayed(client: AsyncClient, asked: Asked) -> Json:
-    """The soonest."""
+    """Return the delayed tasks that are due soonest."""
     page = await client.delayed(asked.get("handler", ""), limit=SHOWN_MAX)
     return {**asdict(page), "tasks": [{**asdict(one), "key": str(one.key)} for one in page.tasks]}
 
 
 async def doubts(client: AsyncClient, asked: Asked) -> Json:
-    """The oldest, and possible double effects."""
+    """Return the oldest tasks in doubt, and the possible double effects."""
     found: list[DoubtView] = []
     total = 0
     async for page in client.doubts(with_tasks=True):
@@ -159,7 +159,7 @@ LISTS: Mapping[str, Callable[[AsyncClient, Asked], Awaitable[Json]]] = {
 
 
 def key_of(text: str) -> int:
-    """Raises `Refused`."""
+    """Parse a task key. Raises `Refused`."""
     if not (text.isascii() and text.isdecimal() and 0 < int(text[:20]) < 2**63):
         raise Refused(f"{text[:30]!r} is not a task key: keys are positive integers")
     return int(text)
@@ -180,7 +180,7 @@ def _moment(asked: Asked, name: str) -> int:
 
 
 def arguments_text(arguments: bytes | None) -> str:
-    """As a call has them: `1, to="a"`."""
+    """Format encoded arguments as in a call, such as `1, to="a"`."""
     if arguments is None:
         return ""
     try:

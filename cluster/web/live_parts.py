@@ -1,4 +1,4 @@
-"""The live parts of the page by name: which nodes are asked for what, and how old it may be (shell)."""
+"""Defines the live parts of the web UI: the calls that each one makes, and its update interval (shell)."""
 
 from __future__ import annotations
 
@@ -34,9 +34,8 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     async def history(visitor: Visitor) -> Json:
         began_ms = int(time.time() * 1000) - HOUR_MS
         runs = _there(await calls.each(visitor, "Runs", after_ms=began_ms))
-        return await asyncio.to_thread(
-            snapshots.history, runs
-        )  # of fifty nodes it takes a while, and probes must not wait
+        # This is slow with fifty nodes, and must not block the probes.
+        return await asyncio.to_thread(snapshots.history, runs)
 
     async def lanes(visitor: Visitor) -> Json:
         return snapshots.lanes(await calls.each(visitor, "Lanes", with_reasons=True))

@@ -1,7 +1,7 @@
-"""What a node tells a metrics system, in OpenMetrics (shell: it reads a clock).
+"""A node's Prometheus and OpenMetrics metrics (shell: it reads a clock).
 
-Nothing is kept here: each scrape reads the counts that the parts of the node have anyway. Numbers of one node may be added up over nodes.
-Those of the whole cluster say so in their help, and each node tells the same: take the highest.
+No state is kept here: each scrape reads the node's existing counters. Per-node metrics can be summed across nodes.
+Cluster-wide metrics say so in their help text; every node reports them, so aggregate them with the maximum.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.cluster.values.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, RunsView
 from quorate.executor.histogram import EDGES_S
 
-OLD_S = 30.0  # a backlog that was seen so long ago is not told: an autoscaler would believe it
+OLD_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
 
 BY_HANDLER = {
     "submitted": "Tasks accepted by this node.",
@@ -50,7 +50,7 @@ CLUSTER = "Cluster-wide: every node reports the same value."
 
 
 class NodeMetrics:
-    """`answers`: of a node that has started."""
+    """The metrics of one node, which must have started before they are scraped."""
 
     def __init__(self, answers: NodeAnswers) -> None:
         self._registry = CollectorRegistry()
@@ -58,7 +58,7 @@ class NodeMetrics:
         ProcessCollector(registry=self._registry)
 
     def text(self, accept: str) -> tuple[bytes, str]:
-        """And its content type: OpenMetrics for those who accept it, else the older format."""
+        """Return the metrics and their content type: OpenMetrics if accepted, otherwise Prometheus text."""
         encode, content_type = choose_encoder(accept)
         return encode(self._registry), content_type
 
@@ -68,7 +68,7 @@ class _NodeCollector(Collector):
         self._answers = answers
 
     def describe(self) -> list[Metric]:
-        """Else it would be asked while the node starts."""
+        """Describe nothing, so that registering the collector cannot call `collect` while the node is starting."""
         return []
 
     def collect(self) -> Iterator[Metric]:

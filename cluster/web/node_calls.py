@@ -1,7 +1,7 @@
-"""What the page asks the nodes, its own first: the calls of the API, with what its visitor shows (shell).
+"""The API calls that the web UI makes to the nodes, with the visitor's credentials (shell).
 
-All nodes are asked at once and each has two seconds, so a page of fifty nodes is as old as the slowest living one, and says who did not
-answer. Answers are kept for a moment, as several parts of the page want the same.
+All nodes are queried concurrently with a timeout of two seconds, and those that do not respond are reported as such.
+Responses are cached briefly, because several parts of the page need the same ones.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Said(Generic[Value]):
-    """`value` None: it did not answer, and `why`."""
+    """One node's response. If it did not respond, `value` is None and `why` has the reason."""
 
     name: str
     peer: str
@@ -43,32 +43,32 @@ class Said(Generic[Value]):
 
 
 class NodeCalls:
-    """For one event loop. `answers`: of this page's own node, which knows where the others are."""
+    """Calls the nodes, from one event loop only. `answers` is the local node, which knows the others' addresses."""
 
     def __init__(self, settings: NodeSettings, answers: NodeAnswers) -> None:
         self._settings, self._answers = settings, answers
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         self._files = files
-        self._channels: dict[str, AsyncChannels] = {}  # by token: there are as many as callers
+        self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
         self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}
         self._machines: Sequence[MachineView] = ()
         self._machines_until_s = 0.0
         self._kept: dict[tuple[Any, ...], tuple[float, asyncio.Task[Any]]] = {}
 
     async def own(self) -> NodeView:
-        """What this node says of itself and of the others."""
+        """Return the local node's report on itself and its peers."""
         own: NodeView = await self._once(("own",), lambda: asyncio.to_thread(self._answers.view))
         return own
 
     async def each(self, visitor: Visitor, call: str, /, **fields: Any) -> list[Said[Any]]:
-        """Of all members, by name; this node first."""
+        """Make a call to every member. The local node's response comes first, then the others by name."""
         said: list[Said[Any]] = await self._once(
             (visitor.token, call, *fields.items()), lambda: self._ask_each(visitor, call, fields)
         )
         return said
 
     async def client(self, visitor: Visitor) -> AsyncClient:
-        """For what a single node answers: this one, or another while it cannot."""
+        """Return a client that uses the local node and fails over to the others."""
         addresses = [one.api for one in _members(await self.own()) if one.api]
         known = self._clients.get(visitor.token)
         if known is None or known[0] != addresses:
@@ -82,7 +82,7 @@ class NodeCalls:
         return known[1]
 
     def machines(self, visitor: Visitor) -> Sequence[MachineView]:
-        """What the nodes found around themselves when they were asked last, a minute ago at most: each asks Kafka for it."""
+        """Return the latest machine reports. They make each node query Kafka, so they are refreshed once a minute."""
         now = time.monotonic()
         if now >= self._machines_until_s:
             self._machines_until_s = now + MACHINES_EVERY_S
@@ -94,7 +94,7 @@ class NodeCalls:
             self._machines = await (await self.client(visitor)).machines()
 
     def forget(self) -> None:
-        """Something was changed: what is asked next is to be new."""
+        """Clear the cached responses after a change."""
         self._kept.clear()
 
     async def _once(self, key: tuple[Any, ...], ask: Any) -> Any:
@@ -135,7 +135,7 @@ class NodeCalls:
 
 
 def _members(own: NodeView) -> list[PeerView]:
-    """This node, then the others by name."""
+    """Return the local node, followed by the others sorted by name."""
     return [
         PeerView(name=own.name, peer=own.peer, api=own.api, connected=True),
         *sorted(own.peers, key=lambda one: one.name or one.peer),

@@ -1,7 +1,8 @@
-"""Who may see the page and act on it (pure): the tokens and roles of the API, and on this machine everybody.
+"""Access control for the web UI, based on the API's tokens and roles (pure).
 
-A browser sends what it keeps for this page also when a stranger's page asks it to. So an act must come from this very page (`Origin`), and
-a page that only this machine may reach must have been called by a name of this machine (`Host`).
+Without tokens, everyone may read, and may also act if the UI is reachable only from this machine. Browsers send cookies
+even with requests from other sites, so an action must have the UI's own `Origin`. Against DNS rebinding, a local UI
+without tokens also requires a local name in `Host`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ LOCAL_NAMES = ("localhost", "127.0.0.1", "::1")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Visitor:
-    """`token`: what other nodes are shown for this one, "" if they ask for none."""
+    """An admitted user. `token` is used for API calls on their behalf, and is "" if the nodes need none."""
 
     name: str
     may_act: bool
@@ -34,7 +35,10 @@ class Refusal:
 
 
 class PageAccess:
-    """`callers` empty: there are no tokens. `is_local`: only this machine reaches the page. Headers have small letters."""
+    """Decides who may read and who may act. Header names must be in lower case.
+
+    `callers` is empty if there are no tokens. `is_local` means that only this machine can reach the UI.
+    """
 
     def __init__(self, callers: Sequence[Caller], *, is_local: bool) -> None:
         self._callers, self._is_local = callers, is_local
@@ -44,7 +48,7 @@ class PageAccess:
         return bool(self._callers)
 
     def reader(self, headers: Mapping[str, str], address: str) -> Visitor | Refusal:
-        """`address`: where the request comes from."""
+        """Admit or refuse a read request from the client at `address`."""
         if self._callers:
             return self.known(_shown(headers))
         if self._is_local and _host_name(headers.get("host", "")) not in LOCAL_NAMES:

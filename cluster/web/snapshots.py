@@ -1,4 +1,4 @@
-"""What the live parts of the page show, put together from what the nodes said: plain data, ready for JSON (pure)."""
+"""Combines the nodes' responses into JSON data for the live parts of the web UI (pure)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ REASONS_MAX = 100
 
 
 def cluster(nodes: Sequence[Said[NodeView]], backlog: Sequence[BacklogView]) -> Json:
-    """`members`: each with its round trips to the others, by their address; None: not connected, or not known yet."""
+    """Return the members and the backlog. A round-trip time is None if that peer is disconnected or unmeasured."""
     return {
         "members": [_member(one) for one in nodes],
         "backlog": [asdict(one) for one in backlog],
@@ -56,7 +56,7 @@ def _member(said: Said[NodeView]) -> Json:
 
 
 def history(runs: Iterable[RunsView]) -> Json:
-    """The last hour of all nodes: a column for each figure."""
+    """Return the last hour's statistics across all nodes, with one column per metric."""
     periods: dict[int, Json] = {}
     for view in runs:
         for one in view.periods:
@@ -65,7 +65,7 @@ def history(runs: Iterable[RunsView]) -> Json:
             sums["failed"] += one.failed
             sums["runs"].include(Histogram(one.run_counts))
             sums["waits"].include(Histogram(one.wait_counts))
-    rows = sorted(periods.items())[:-1]  # the last one is not over
+    rows = sorted(periods.items())[:-1]  # the last period is still in progress
     return {
         "begin_ms": [begin_ms for begin_ms, _ in rows],
         "done": [sums["done"] for _, sums in rows],
@@ -101,7 +101,7 @@ def lanes(views: Sequence[Said[LanesView]]) -> Json:
 
 
 def _workers(view: LanesView) -> list[Json]:
-    """Those that are alike together: a node may have hundreds."""
+    """Group a node's workers by type and state, because there may be hundreds."""
     alike: dict[tuple[str, bool, str], list[RunnerView]] = {}
     for one in view.runners:
         alike.setdefault((one.form, one.is_long, one.state), []).append(one)
@@ -141,7 +141,7 @@ def handlers(
     limits: LimitsView,
     names: Mapping[str, str],
 ) -> Json:
-    """`names`: of the nodes, by their address."""
+    """Return each handler's statistics, labels and limit, and the sources. `names` maps addresses to node names."""
     parts: dict[str, list[HandlerRunsView]] = {}
     for view in runs:
         for one in view.handlers:
@@ -171,7 +171,7 @@ def handlers(
 
 
 def _sources(views: Sequence[HandlersView]) -> list[Json]:
-    """Mostly all nodes have the same."""
+    """Group identical sources across nodes, which usually all have the same ones."""
     alike: dict[tuple[str, str, str, str], list[str]] = {}
     for view in views:
         for one in view.sources:

@@ -1,7 +1,7 @@
-"""The port of --probes: a thread with an event loop that serves an ASGI application (shell).
+"""The HTTP server of `--probes`: a thread whose event loop serves an ASGI application (shell).
 
-With --api-tls it speaks HTTPS. Few orchestrators know certificates, so who speaks plain HTTP there is answered too, but only whether the
-node lives and is ready. The first byte of a connection tells which it is.
+With `--api-tls` it serves HTTPS. Few orchestrators handle certificates, so the same port also answers the health probes
+over plain HTTP. The first byte of a connection identifies the protocol.
 """
 
 from __future__ import annotations
@@ -23,17 +23,19 @@ from quorate.consensus import TlsFiles
 
 STOP_S = 5.0
 FIRST_BYTE_S = 5.0
-REQUEST_S = 10.0  # for a new connection to ask something
+REQUEST_S = 10.0  # a new connection must send a request within this time
 ACCEPT_AGAIN_S = 1.0  # when there are no file descriptors left
-TLS_BYTE = b"\x16"  # of a handshake
+TLS_BYTE = b"\x16"  # the first byte of a TLS handshake
 PROBES = ("/livez", "/readyz")
 
 _log = logging.getLogger(__name__)
 
 
 class WebServer:
-    """At `address` ("host:port") from `start` to `stop`. `files`: it is encrypted, by the certificate of the node. `leave`: called in the
-    event loop at the end, so that open streams end by themselves."""
+    """Serves `app` at `address` from `start` until `stop`, over TLS if `files` is given.
+
+    `leave` is called in the event loop at shutdown, to end open streams.
+    """
 
     def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, leave: Callable[[], None]) -> None:
         self._address, self._leave = address, leave
@@ -56,7 +58,7 @@ class WebServer:
         self._thread = threading.Thread(target=self._run, name="web", daemon=True)
 
     def start(self) -> None:
-        """Raises `SettingsError` when the address cannot be bound."""
+        """Start serving. Raises `SettingsError` if the address cannot be bound."""
         host, _, port = self._address.rpartition(":")
         self._listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         try:
@@ -69,7 +71,7 @@ class WebServer:
         self._thread.start()
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Stop serving and wait for the thread. Idempotent."""
         if self._thread.is_alive():
             if self._loop is not None:
                 self._loop.call_soon_threadsafe(self._leave)
@@ -115,12 +117,12 @@ class WebServer:
             async with asyncio.timeout(FIRST_BYTE_S):
                 is_tls = await _first_byte(connection) == TLS_BYTE
             await loop.connect_accepted_socket(protocol, connection, ssl=certificate.context() if is_tls else None)
-        except (OSError, TimeoutError):  # it went away, said nothing, or does not trust us
+        except (OSError, TimeoutError):  # the client disconnected, sent nothing, or rejected the certificate
             connection.close()
 
 
 class _Connection(HttpToolsProtocol):
-    """Ends when it asks nothing, which uvicorn would let it do for ever."""
+    """A connection that is closed if it sends no request. Uvicorn would keep it open forever."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -132,7 +134,7 @@ class _Connection(HttpToolsProtocol):
 
 
 async def _first_byte(connection: socket.socket) -> bytes:
-    """It stays there to be read."""
+    """Wait for the first byte and return it without consuming it."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(connection, readable.set)
     try:
@@ -143,7 +145,7 @@ async def _first_byte(connection: socket.socket) -> bytes:
 
 
 class _PlainProbes:
-    """Without encryption only probes are answered."""
+    """Middleware that refuses plain HTTP for everything except the probes."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
