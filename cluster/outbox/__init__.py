@@ -1,1 +1,1 @@
-"""The outbox: tasks that are written in the application's own database transaction, and submitted once it is committed."""
+"""The outbox: tasks that are written in the application's database transaction and submitted after it commits."""

@@ -1,9 +1,8 @@
-"""The user's database connection, whatever library it is of, behind four calls (shell).
+"""One interface to the database connections of different libraries (shell).
 
-A DB-API connection (sqlite3, psycopg), a Session or Connection of SQLAlchemy, and `django.db.connection` differ in how a statement is given
-to them and in what begins a transaction. None of these libraries is imported here: who hands over a connection has done so.
-
-Errors of the database are the driver's own and pass through: they belong to the user's transaction.
+DB-API connections (sqlite3, psycopg), SQLAlchemy's Session and Connection, and `django.db.connection` differ in how
+they execute statements and start transactions. The adapters import none of these libraries, because the caller already
+has. Database errors propagate unchanged, because they concern the caller's transaction.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from quorate.executor.checks.sql_text import commits_itself, is_sqlite
 
 Values = Mapping[str, Any]
 CONNECT_S = 5
-SILENT_MS = 30_000  # a dead network is noticed after so long, also in the middle of a statement
+SILENT_MS = 30_000  # detects a network failure, even during a statement
 _BOUND = re.compile(r":(\w+)")
 _ASYNCHRONOUS = (
     "{} is asynchronous: with SQLAlchemy, use `await session.run_sync(outbox.submit, ...)`; "
@@ -29,13 +28,13 @@ _ASYNCHRONOUS = (
 
 
 class Database(Protocol):
-    """`execute` takes one set of values or many, named as in the statement, and returns the rows, if the statement has some."""
+    """A connection. `execute` binds one or many sets of named values, and returns the resulting rows, if any."""
 
     is_sqlite: bool
 
     def execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]: ...
     def is_in_transaction(self) -> bool:
-        """Or the next statement begins one."""
+        """Return whether a transaction is open, or the next statement will start one."""
 
     def commit(self) -> None: ...
     def rollback(self) -> None: ...
@@ -43,7 +42,7 @@ class Database(Protocol):
 
 
 def database_of(connection: Any) -> Database:
-    """Raises `Refused` for what is no connection, or none that can be used from here."""
+    """Wrap a connection. Raises `Refused` if it is unsupported or asynchronous."""
     kind = f"{type(connection).__module__}.{type(connection).__qualname__}"
     if hasattr(connection, "run_sync") or inspect.iscoroutinefunction(getattr(connection, "commit", None)):
         raise Refused(_ASYNCHRONOUS.format(kind))
@@ -60,7 +59,7 @@ def database_of(connection: Any) -> Database:
 
 
 def connector(url: str) -> Callable[[], Any]:
-    """For commands: what opens a connection to sqlite:///shop.db or postgresql://user@host/shop. Raises `SettingsError`."""
+    """Return a function that connects to a SQLite or PostgreSQL URL, for CLI commands. Raises `SettingsError`."""
     scheme, colon, place = url.partition("://")
     match scheme.partition("+")[0]:  # SQLAlchemy's URLs name the driver too
         case "sqlite" if place.startswith("/"):
@@ -73,7 +72,7 @@ def connector(url: str) -> Callable[[], Any]:
                 import psycopg
             except ImportError:
                 raise SettingsError("the PostgreSQL driver is missing: pip install 'psycopg[binary]'") from None
-            # Nothing is prepared: a pooler as PgBouncer may give the next transaction another connection
+            # No prepared statements: a pooler such as PgBouncer may use another connection for the next transaction.
             return lambda: psycopg.connect(
                 f"postgresql://{place}", connect_timeout=CONNECT_S, tcp_user_timeout=SILENT_MS, prepare_threshold=None
             )
@@ -85,7 +84,7 @@ def connector(url: str) -> Callable[[], Any]:
 
 
 def what_failed(error: Exception, table: str) -> str:
-    """For people, on one line."""
+    """Describe a database error in one line, with a hint if the table is missing."""
     text = str(error).strip().partition("\n")[0]
     is_missing = table in text and ("no such table" in text or "does not exist" in text)
     hint = (
@@ -95,7 +94,7 @@ def what_failed(error: Exception, table: str) -> str:
 
 
 class _Cursors:
-    """What DB-API connections and Django's have in common."""
+    """Base class of the adapters for DB-API and Django connections."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
@@ -148,7 +147,7 @@ class _SqlAlchemy:
         self.close = given.close
 
     def _connection(self) -> Any:
-        """Of a Session that of its current transaction."""
+        """Return the Connection, which for a Session is that of its current transaction."""
         return self._given.connection() if hasattr(self._given, "get_bind") else self._given
 
     def execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]:
@@ -160,10 +159,10 @@ class _SqlAlchemy:
 
 
 def _percent(statement: str) -> str:
-    """:name as %(name)s"""
+    """Convert `:name` placeholders to `%(name)s`."""
     return _BOUND.sub(r"%(\1)s", statement)
 
 
 def _plain(row: Any) -> tuple[Any, ...]:
-    """Connections may be set to give rows as mappings."""
+    """Return a row as a tuple, even if the connection is configured to return mappings."""
     return tuple(row.values()) if isinstance(row, Mapping) else tuple(row)

@@ -27,7 +27,7 @@ from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask
 from quorate.executor import Context
 
-NO_KEYS_FOR_S = 5.0  # after a draw that got no answer, transactions do not wait for the next
+NO_KEYS_FOR_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
 REFUSED_MAX = 1000
 
 _log = logging.getLogger(__name__)
@@ -211,9 +211,8 @@ class Outbox:
 
     def _write(self, connection: Any, tasks: Sequence[NewTask]) -> list[int] | None:
         now_ms, chance = time.time() * 1000, secrets.randbits(48)
-        rows = [
-            row_values(task, now_ms=now_ms, place=place, chance=chance) for place, task in enumerate(tasks)
-        ]  # what is wrong with them is said before anything is written
+        # Validate all tasks before anything is written.
+        rows = [row_values(task, now_ms=now_ms, place=place, chance=chance) for place, task in enumerate(tasks)]
         database = database_of(connection)
         if not database.is_in_transaction():
             raise Refused(
@@ -227,12 +226,14 @@ class Outbox:
         return [row["task_key"] for row in rows] if has_keys else None
 
     def _draw(self, rows: Sequence[dict[str, Any]]) -> bool:
-        """Writes a key into each. False: no node gives some now. The client draws them in blocks, so that one submit in 64 or fewer waits
-        for the cluster."""
+        """Assign a key to each row, or return False if no node issues keys in time.
+
+        The client reserves keys in blocks, so at most one submit in 64 waits for the cluster.
+        """
         if rows and time.monotonic() < self._without_keys_until:
             return False
         try:
-            keys = self._client.reserve(len(rows), KEYS_S)  # the user's transaction waits no longer
+            keys = self._client.reserve(len(rows), KEYS_S)  # bounds the delay of the caller's transaction
         except QuorateError as error:
             self._without_keys_until = time.monotonic() + NO_KEYS_FOR_S
             _log.warning(

@@ -1,11 +1,11 @@
-"""The table of the outbox: a task as a row and back, and what the cluster's answer makes of the row (pure).
+"""The outbox table: its SQL, the conversion between tasks and rows, and the retry policy (pure).
 
-A row is written in the application's transaction and deleted when the cluster has its task. Its key is written before the task is
-submitted, so a relay that dies in between is followed by the same task again, not by a second one. Times are of the wall clock, and fixed
-when the row is written: a delay counts from the submit, however late the relay comes.
+A row is written in the application's transaction and deleted once the cluster has stored its task. The key is saved
+before the task is submitted, so a relay that dies in between causes no second task. Times are wall-clock times and are
+fixed when the row is written, so a delay counts from the submit, however late the relay runs.
 
-`try_ms` says when a relay may take the row: 0 at once, NULL never by itself, as the cluster has refused the task too often. The index of it
-keeps such rows out of the way of the others.
+`try_ms` is when a relay may take the row: 0 means immediately, and NULL means that the cluster has refused the task too
+often. Its index keeps such rows from slowing down the others.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.topics import PRIORITIES
 
 TABLE = "quorate_outbox"
-FORMAT = 1  # of a row; raise it when an older relay would submit another task than was meant
-ROUND_BYTES_MAX = 16_000_000  # of arguments, in the memory of a relay
-AGAIN_MS = 1000  # a task that the cluster could not take now; others go first meanwhile
-# What is refused may be taken by nodes that know the newest handlers, and applications are often deployed before them. So it is tried again
-# after 1, 2, 4 .. s, 17 minutes in all.
+FORMAT = 1  # the row format; increase it if an older relay would misread new rows
+ROUND_BYTES_MAX = 16_000_000  # the arguments that a relay holds in memory
+AGAIN_MS = 1000  # retry delay while the cluster is unavailable; other rows go first meanwhile
+# Applications are often deployed before their handlers, so a refused task may be accepted later. It is retried after 1,
+# 2, 4, ... seconds, for 17 minutes in total.
 REFUSALS_MAX = 11
-NEWER_MS = 60_000  # rows of a later release wait for its relay
+NEWER_MS = 60_000  # retry delay for rows from a newer version, which need a newer relay
 
-LOCKED = " FOR UPDATE SKIP LOCKED"  # after `measure` and `take`, where the database has locks of rows
+LOCKED = " FOR UPDATE SKIP LOCKED"  # appended to `measure` and `take` if the database has row locks
 
 _TIMES = ("delay_s", "at_ms", "expires_s")
 _DEFAULTS = {one.name: one.default for one in TASK_OPTIONS if one.name not in _TIMES}
@@ -40,7 +40,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?
 
 
 class OutboxTable:
-    """The statements for one table; values are bound by name. The same ones serve SQLite and PostgreSQL."""
+    """The SQL statements for one table, with named parameters. They work in both SQLite and PostgreSQL."""
 
     def __init__(self, name: str = TABLE) -> None:
         if not _NAME.match(name):
@@ -107,18 +107,18 @@ _COLUMNS = tuple(OutboxRow.__dataclass_fields__)
 
 
 def row_of(values: Sequence[Any]) -> OutboxRow:
-    """Of what `take` or `refused` gave; some drivers give bytes as a memoryview."""
+    """Convert a result row of `take` or `refused`. Some drivers return bytes as a memoryview."""
     named = dict(zip(_COLUMNS, values, strict=True))
     return OutboxRow(**named | {"arguments": bytes(named["arguments"])})
 
 
 def fitting(lengths: Sequence[int]) -> int:
-    """How many rows, from the first on, to read at once: at least one."""
+    """Return how many leading rows fit in `ROUND_BYTES_MAX`, at least one."""
     return max(1, bisect_right(list(accumulate(lengths)), ROUND_BYTES_MAX))
 
 
 class Kept(NamedTuple):
-    """What a row says after the cluster did not take its task."""
+    """The new column values of a row whose task the cluster has not accepted."""
 
     try_ms: int | None
     refusals: int
@@ -126,8 +126,11 @@ class Kept(NamedTuple):
 
 
 def row_values(task: NewTask, *, now_ms: float, place: int, chance: int) -> dict[str, Any]:
-    """The values of `OutboxTable.insert`. `place`: of the task among those of one call; `chance`: 48 bits that no other call has. Raises
-    `Refused`, for what can be known without a node, as the one who submits is there to hear it."""
+    """Return the parameters of `OutboxTable.insert`.
+
+    `place` is the task's index within its call, and `chance` is 48 random bits per call. Raises `Refused` for errors
+    that can be detected without a node, while the caller can still handle them.
+    """
     if task.priority not in PRIORITIES:
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
     due_ms, expires_ms = times_of(task, now_ms)
@@ -139,7 +142,8 @@ def row_values(task: NewTask, *, now_ms: float, place: int, chance: int) -> dict
     if expires_ms:
         options["expires_ms"] = expires_ms
     return {
-        "id": f"{int(now_ms * 1000):014x}{place:06x}{chance:012x}",  # from microseconds on, so that it is an order to submit in
+        # Starts with the time in microseconds, so that IDs sort in submit order.
+        "id": f"{int(now_ms * 1000):014x}{place:06x}{chance:012x}",
         "format": FORMAT,
         "task_key": task.key or None,
         "handler": task.handler,
@@ -150,14 +154,14 @@ def row_values(task: NewTask, *, now_ms: float, place: int, chance: int) -> dict
 
 
 def task_of(row: OutboxRow, now_ms: float) -> NewTask | Kept:
-    """The task to submit now, or why there is none."""
+    """Return the task to submit now, or a `Kept` that says why the row cannot be submitted."""
     options = _read(row.options)
     if options is None:
         return Kept(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
     expires_ms = options.pop("expires_ms", 0)
     if row.format > FORMAT or options.keys() - _DEFAULTS.keys() - {"at_ms", "unsure"}:
         return Kept(int(now_ms) + NEWER_MS, row.refusals, "written by a newer version: upgrade the relay")
-    if expires_ms:  # submitted also when its time is over: the cluster then knows, and tells, that it expired
+    if expires_ms:  # an expired task is submitted too, so that the cluster records it as expired
         left_ms = expires_ms - max(now_ms, options.get("at_ms", 0))
         options["expires_s"] = max(left_ms, 0.001) / 1000
     unsure = tuple(options.pop("unsure", ()))
@@ -165,7 +169,7 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | Kept:
 
 
 def kept(answer: Submitted, refusals: int, now_ms: float) -> Kept | None:
-    """None: the cluster has the task, and the row can go."""
+    """Return the row's new values after a failed submit, or None if the task is stored and the row can be deleted."""
     if answer.error is None:
         return None
     match answer.code:
@@ -179,7 +183,7 @@ def kept(answer: Submitted, refusals: int, now_ms: float) -> Kept | None:
 
 
 def _read(options: str) -> dict[str, Any] | None:
-    """None for what no release has written: one such row must not stop the relay."""
+    """Parse a row's options, or return None if they are malformed. One such row must not stop the relay."""
     try:
         found = json.loads(options)
     except ValueError:

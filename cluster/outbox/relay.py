@@ -1,11 +1,11 @@
-"""`Relay`: submits what was committed to the outbox, and deletes it there (shell).
+"""`Relay`: submits committed outbox rows and then deletes them (shell).
 
-Each round takes some rows in order, submits them in one call, and deletes those that the cluster has. The process may die at any step: what
-was not deleted is submitted again under the same key, and that is the same task. So several relays may work on one table. In PostgreSQL
-the rows of a round are locked, and others pass over them. SQLite has one lock for all writers, so nothing is locked there while the cluster
-is asked.
+Each round takes rows in order, submits them in one call, and deletes those that the cluster has stored. The process may
+die at any step: a remaining row is submitted again with the same key and is therefore the same task. For the same
+reason, several relays may share a table. In PostgreSQL, a round locks its rows and other relays skip them. SQLite has a
+single lock for all writers, so no lock is held there during calls to the cluster.
 
-Trouble with the database or with the cluster is logged when it begins and when it is over, and the relay goes on.
+Database and cluster outages are logged when they start and when they end, and the relay keeps retrying.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.watched_thread import WatchedThread
 
-LOOK_S = 0.1  # half of it is what a task waits for its relay; a look costs the database a tenth of a millisecond
-AGAIN_S = 1.0  # after trouble
-ROWS_MAX = 1000  # of a round: one call
-KEYS_S = 1.0  # for a draw of keys; an election takes a tenth of it
-SUBMIT_S = 5.0  # so long rows may be locked, and a stop may take
-QUIET_S = 10.0  # trouble is over when so long there was none; a round in trouble takes 6 s
+LOOK_S = 0.1  # poll interval; a task waits half of it on average, and a poll costs the database 0.1 ms
+AGAIN_S = 1.0  # pause after a database error
+ROWS_MAX = 1000  # per round, so that they fit in one call
+KEYS_S = 1.0  # timeout for reserving keys; an election takes a tenth of it
+SUBMIT_S = 5.0  # bounds how long rows stay locked and how long stopping takes
+QUIET_S = 10.0  # an outage ends after this long without an error; a failing round takes 6 s
 
 _log = logging.getLogger(__name__)
 
@@ -104,7 +104,7 @@ class Relay:
         database: Database | None = None
         pause_s = 0.0
         while not stopping.wait(pause_s):
-            try:  # what a driver raises is known to the driver only
+            try:  # each driver has its own exception classes
                 if database is None:
                     database = database_of(self._connect())
                 pause_s = self._round(database)
@@ -120,10 +120,10 @@ class Relay:
         _log.critical("outbox: the relay has crashed, and no tasks are submitted until it is restarted: %r", error)
 
     def _round(self, database: Database) -> float:
-        """-> how long to wait for the next."""
+        """Submit one batch of rows, and return the seconds to wait before the next round."""
         rows = self._take(database)
         if without_key := [row for row in rows if row.task_key is None]:
-            self._give_keys(database, without_key)  # its commit lets go of the rows
+            self._give_keys(database, without_key)  # its commit releases the row locks
             rows = [row for row in self._take(database) if row.task_key is not None]
         if not rows:
             database.rollback()
@@ -145,15 +145,17 @@ class Relay:
         count = fitting([length for (length,) in lengths])
         found = database.execute(self._table.take + locked, {"now_ms": now_ms, "count": count})
         if database.is_sqlite:
-            database.rollback()  # else it might hold up the application while the cluster is asked
+            database.rollback()  # do not block the application during the call to the cluster
         return [row_of(values) for values in found]
 
     def _give_keys(self, database: Database, rows: Sequence[OutboxRow]) -> None:
-        """Written and committed before a task is submitted: else a relay that died would be followed by a second task. A row that another
-        relay has given a key keeps that one."""
+        """Assign keys and commit them before the submit, so that a relay crash cannot cause a second task.
+
+        A row keeps a key that another relay has already assigned.
+        """
         try:
             keys = self._client.reserve(len(rows), KEYS_S)
-        except QuorateError as error:  # tasks that have a key may still be taken
+        except QuorateError as error:  # rows that have a key can still be submitted
             self._with_cluster.is_there(str(error))
             try_ms = int(time.time() * 1000) + AGAIN_MS
             self._keep(database, {row.id: Kept(try_ms, row.refusals, str(error)) for row in rows})
@@ -163,7 +165,7 @@ class Relay:
         database.commit()
 
     def _submit(self, rows: Sequence[OutboxRow]) -> dict[str, Kept]:
-        """-> what stays in the table, by its row."""
+        """Submit the rows' tasks, and return the new values of the rows that stay in the table, by ID."""
         now_ms = time.time() * 1000
         made = [(row, task_of(row, now_ms)) for row in rows]
         left = {row.id: task for row, task in made if isinstance(task, Kept)}
@@ -176,12 +178,12 @@ class Relay:
         return left
 
     def _answers(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
-        """An answer for each. What fails a whole call is looked for one by one, as it may lie in one task."""
+        """Return one answer per task. If the whole call is refused, submit each task alone to isolate the cause."""
         if not tasks:
             return []
         try:
             return self._client.submit_tasks(tasks, max(0.0, deadline - time.monotonic()))
-        except (QuorateError, TypeError, ValueError) as error:  # the latter: a value that no message can carry
+        except (QuorateError, TypeError, ValueError) as error:  # the last two mean that a value cannot be encoded
             is_at_fault = isinstance(error, Refused | TypeError | ValueError)
             if is_at_fault and len(tasks) > 1:
                 return [answer for task in tasks for answer in self._answers([task], deadline)]
@@ -209,7 +211,7 @@ class Relay:
 
 
 class _Trouble:
-    """Said once, not in each round."""
+    """Logs the start and the end of an outage, instead of an error in every round."""
 
     def __init__(self, subject: str) -> None:
         self._subject = subject
@@ -230,5 +232,5 @@ def _close(database: Database | None) -> None:
     try:
         if database is not None:
             database.close()
-    except Exception as error:  # it was of no use before
+    except Exception as error:  # the connection is discarded anyway
         _log.debug("outbox: a connection could not be closed: %r", error)

@@ -1,1 +1,1 @@
-"""The outbox in a Django project: a migration that creates its table, and `manage.py quorate_outbox`, which runs the relay."""
+"""The outbox's Django app: a migration for its table, and `manage.py quorate_outbox`, which runs the relay."""

@@ -1,4 +1,4 @@
-"""The table of the outbox. It has no model: rows are written and read by `quorate.outbox` alone."""
+"""Creates the outbox table. It has no model, because only `quorate.outbox` reads and writes it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`manage.py quorate_outbox`: submits what the project committed to its outbox, until SIGTERM or Ctrl-C."""
+"""`manage.py quorate_outbox`: runs the project's outbox relay until SIGTERM or Ctrl-C."""
 
 from __future__ import annotations
 
