@@ -1,1 +1,1 @@
-"""A cluster on this machine, and the proof that it runs each task."""
+"""Local clusters: their node processes, a development broker, and an audit that every task ran."""

@@ -1,7 +1,7 @@
-"""The judge of a recorded history: what was stored, what the ledger says, what really happened.
+"""Audits a finished workload for lost tasks and for missing or duplicate effects.
 
-Three witnesses that know nothing of one another: the keys of the records in Kafka, the keys that the ledger calls executed, and the
-keys of the effects, one entry for each time that the effect happened. No counter of the program is asked.
+It compares three independent sources: the keys of the records in Kafka, the keys that the ledger has marked as
+executed, and the keys of the recorded effects. It uses none of the nodes' own counters.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """Numbers of keys, but `effects` and `doubled_effects`, which count single effects."""
+    """The result of an audit. `effects` and `doubled_effects` count effects, and the other fields count keys."""
 
     submitted: int  # distinct keys that Kafka holds: a record written twice is one task
-    executed: int  # distinct keys that the ledger calls executed
+    executed: int  # distinct keys that the ledger has marked as executed
     lost: int  # submitted and not executed
     effects: int  # all effects, repeated ones too
     doubled_effects: int  # effects after the first one of their key: allowed under at-least-once
-    missing_effects: int  # executed with no effect: the mark lies, unless the task is dead
+    missing_effects: int  # marked as executed, but neither dead nor with an effect
 
     @property
     def nothing_lost(self) -> bool:
@@ -29,7 +29,7 @@ class Verdict:
 def judge(
     *, submitted: Iterable[int], executed: Iterable[int], effects: Iterable[int], dead: Iterable[int] = ()
 ) -> Verdict:
-    """`effects` has a key as often as its effect happened. `dead` keys failed for good: they owe no effect."""
+    """Compare the sources. `effects` has one entry per effect. `dead` tasks failed permanently and need no effect."""
     submitted_keys, executed_keys = set(submitted), set(executed)
     effect_list = list(effects)
     effect_keys = set(effect_list)

@@ -1,7 +1,8 @@
-"""Kafka's classes as Java has once read them, in a file beside its jars: each later start takes a second of a core less.
+"""A Java class data sharing archive next to Kafka's jars, which saves a second of CPU time per broker start.
 
-Java writes the file when it ends. The tool that formats a directory does that, as it always ends by itself. Java passes over a file that it
-did not write itself, but is brought down by one that was cut short: so the file gets its name when it is whole and on the disk.
+Java writes the archive when it exits, so it is created by the storage format tool, which always exits normally. Java
+ignores an archive from another JVM but crashes on a truncated one, so the file gets its final name only once it is
+complete and flushed to disk.
 """
 
 from __future__ import annotations
@@ -17,14 +18,17 @@ _QUIET = ("-Xlog:cds=off", "-Xlog:cds+dynamic=off")
 
 
 def known_classes(java: Path, jars: Path) -> list[str]:
-    """Options for a Java that reads the file, if it is there."""
+    """Return the JVM options that use the archive, if it exists."""
     archive = _archive(java, jars)
     return [*_QUIET, f"-XX:SharedArchiveFile={archive}"] if archive.exists() else []
 
 
 @contextmanager
 def recorded_classes(java: Path, jars: Path) -> Iterator[list[str]]:
-    """The same, or options for one that writes it and ends within this context. Raise there if it did not end well."""
+    """Yield JVM options that use the archive, or that create it if it is missing.
+
+    The JVM must exit within the context, and the caller must raise an exception if it failed.
+    """
     if known := known_classes(java, jars):
         yield known
         return

@@ -1,6 +1,6 @@
-"""cluster.json: what a local cluster remembers of its ports and processes (shell).
+"""Reads `cluster.json`, which records a local cluster's settings, ports and processes (shell).
 
-A pid is believed only together with its start time: after a reboot it may be another's.
+A PID is trusted only together with its start time, because another process may reuse it.
 """
 
 from __future__ import annotations
@@ -19,16 +19,12 @@ from quorate.executor import Guarantee
 START_TIME_SLACK_S = 1.0  # resolution of the kernel's start time
 
 NodeState = dict[str, Any]
-ADDED = {
-    "guarantee": Guarantee.AT_LEAST_ONCE.value,
-    "result_ttl_s": RESULT_TTL_S,
-    "kafka_config": None,
-    "voters": 0,
-}  # fields that the file lacked at first
+# Defaults for fields that older files lack.
+ADDED = {"guarantee": Guarantee.AT_LEAST_ONCE.value, "result_ttl_s": RESULT_TTL_S, "kafka_config": None, "voters": 0}
 
 
 def read_state(directory: Path) -> dict[str, Any]:
-    """cluster.json. Raises `SettingsError` when it is missing or not ours."""
+    """Return the contents of `cluster.json`. Raises `SettingsError` if it is missing, damaged or too new."""
     path = directory / "cluster.json"
     try:
         state: dict[str, Any] = {**ADDED, **json.loads(path.read_text(encoding="utf-8"))}
@@ -56,7 +52,7 @@ def description_of(state: dict[str, Any]) -> dict[str, Any]:
 
 
 def api_addresses(directory: Path) -> str:
-    """For `Client`: all nodes of the local cluster in `directory`. Raises `Unavailable` when none of them runs."""
+    """Return the comma-separated API addresses of a local cluster. Raises `Unavailable` if no node is running."""
     nodes = read_state(directory)["nodes"]
     if not any(map(is_running, nodes)):
         raise Unavailable(f"the cluster in {directory} is not running: start it with `quorate up --dir {directory}`")
@@ -64,7 +60,7 @@ def api_addresses(directory: Path) -> str:
 
 
 def named(state: dict[str, Any], name: str) -> NodeState:
-    """Raises `SettingsError` that lists the names."""
+    """Return the node with this name. Raises `SettingsError`, which lists the valid names."""
     for node in state["nodes"]:
         if node["name"] == name:
             found: NodeState = node
@@ -74,7 +70,7 @@ def named(state: dict[str, Any], name: str) -> NodeState:
 
 
 def is_running(node: NodeState) -> bool:
-    """The process that we started, not another one under its pid, nor its corpse."""
+    """Return whether the node's process is alive, and is neither a zombie nor another process with its PID."""
     if not node["pid"]:
         return False
     try:
@@ -86,12 +82,12 @@ def is_running(node: NodeState) -> bool:
 
 
 def process_of(node: NodeState) -> psutil.Process:
-    """Of a node that runs."""
+    """Return the process of a running node."""
     return psutil.Process(node["pid"])
 
 
 def last_words(node: NodeState) -> str:
-    """The last line of the node's log, for an error."""
+    """Return the last line and the path of the node's log, for an error message."""
     path = Path(node["data_dir"]) / "node.log"
     try:
         with path.open("rb") as log:

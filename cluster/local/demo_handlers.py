@@ -1,7 +1,7 @@
-"""The demo's real job: count the syntax of one Python file and leave one row of evidence for each effect.
+"""The demo's handler, which counts the syntax nodes of a Python file and records each effect as a database row.
 
-A row is written on every run, also on a second one: the table shows what really happened, and `audit.py` judges it. Files that do
-not parse (the standard library ships some on purpose) are counted as -1; for them too the task succeeds.
+Every run writes a row, even a repeated run, so that `audit.py` can check what really happened. A file that does not
+parse (the standard library ships some on purpose) gets counts of -1, and its task still succeeds.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from quorate.executor import Context, handler
 
-# All workers of all nodes write to one file: one of them waits for the others' short transactions
+# All workers of all nodes write to one file, so each must wait for the others' short transactions.
 BUSY_TIMEOUT_S = 30.0
 TABLE = """CREATE TABLE IF NOT EXISTS effects (
     id INTEGER PRIMARY KEY AUTOINCREMENT,
@@ -41,7 +41,7 @@ UNPARSABLE = SyntaxCounts(-1, -1, -1, -1)
 
 @handler(name="count_syntax", lane="cpu-short")
 def count_syntax(path: str, database: str, context: Context) -> None:
-    """Raises `OSError` when the file cannot be read and `sqlite3.Error` when the row cannot be stored: the task fails."""
+    """Count one file and record the result. The task fails if the file cannot be read or the row cannot be stored."""
     counts = counts_of(Path(path))
     with _kept_open(database) as connection:
         connection.execute(
@@ -52,16 +52,16 @@ def count_syntax(path: str, database: str, context: Context) -> None:
 
 @functools.cache
 def _kept_open(database: str) -> sqlite3.Connection:
-    """One for each worker process: whenever the last one closes, SQLite writes its log back, and all others wait for that."""
+    """Keep one connection per process. When the last one closes, SQLite checkpoints its log and blocks the others."""
     return open_effects(database)
 
 
 def counts_of(path: Path) -> SyntaxCounts:
     try:
-        with tokenize.open(path) as file:  # honours the file's coding line
+        with tokenize.open(path) as file:  # honors the file's encoding declaration
             text = file.read()
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # old files hold invalid escapes: not our matter
+            warnings.simplefilter("ignore")  # old files contain invalid escape sequences
             tree = ast.parse(text)
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         return UNPARSABLE
@@ -74,7 +74,7 @@ def counts_of(path: Path) -> SyntaxCounts:
 
 
 def open_effects(database: str | Path) -> sqlite3.Connection:
-    """A connection to the effects, with the table in place. `synchronous=NORMAL` survives killed processes."""
+    """Open the effects database and create its table. `synchronous=NORMAL` is enough to survive killed processes."""
     connection = sqlite3.connect(database, timeout=BUSY_TIMEOUT_S, check_same_thread=False)
     try:
         connection.execute("PRAGMA journal_mode=WAL")

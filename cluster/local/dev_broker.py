@@ -1,8 +1,8 @@
 """A real single-node Kafka (KRaft) for development, the demo and the tests.
 
-A data directory is one broker: its port, its records and, in `broker.json`, the process that serves it. The broker
-runs in a session of its own, so it may outlive who started it; `attach` finds it again. For production bring your own
-Kafka: this one has one replica and short timeouts, so that a test that kills it need not wait.
+A data directory holds one broker: its records and, in `broker.json`, its ports and process. The broker runs in its own
+process session, so it can outlive the program that started it, and `attach` finds it again. It is not for production:
+it has one replica, and short timeouts so that tests that kill it need not wait.
 """
 
 from __future__ import annotations
@@ -227,9 +227,8 @@ class DevBroker:
         own = self._as_further_broker(self._first) if self._first else {}
         if self._has_fixed_quorum:
             own["controller.quorum.voters"] = f"1@{_HOST}:{self._controller_port}"
-        text += "".join(
-            f"{name}={value}\n" for name, value in {**own, **self._properties}.items()
-        )  # the last one counts
+        # Later entries override earlier ones.
+        text += "".join(f"{name}={value}\n" for name, value in {**own, **self._properties}.items())
         settings.write_text(text, encoding="utf-8")
         return settings
 
@@ -247,7 +246,7 @@ class DevBroker:
 
     @property
     def _has_fixed_quorum(self) -> bool:
-        """Older ones know no other."""
+        """Whether this Kafka version is older than 3.9 and so supports only a static controller quorum."""
         return tuple(map(int, self._version.split(".")[:2])) < (3, 9)
 
     def _cluster_id(self) -> str:
@@ -335,7 +334,7 @@ def _read_state(data_dir: Path) -> dict[str, int]:
 
 
 def _living(pid: int, started_ms: int) -> psutil.Process | None:
-    """The process, unless it ended or its number now belongs to another."""
+    """Return the process, or None if it has exited or its PID has been reused."""
     try:
         process = psutil.Process(pid) if pid > 0 else None
         if process is None or abs(process.create_time() * 1000 - started_ms) > 1500:

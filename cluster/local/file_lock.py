@@ -1,4 +1,4 @@
-"""A file that one process at a time may hold. The lock ends with its process (shell)."""
+"""An exclusive file lock, which is released when its process exits (shell)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ LOOK_S = 0.1
 
 @contextmanager
 def held_alone(path: Path, within_s: float, waits: Callable[[], None] = lambda: None) -> Iterator[None]:
-    """Makes the file. `waits()` is called once if another process holds it. Raises `OSError`: a `TimeoutError` after `within_s`."""
-    import fcntl  # only where nodes can run
+    """Create and lock the file. `waits` is called once if another process holds the lock.
+
+    Raises `TimeoutError` after `within_s`, or another `OSError` if the file cannot be used.
+    """
+    import fcntl  # imported late: not available on Windows
 
     deadline, is_told = time.monotonic() + within_s, False
     with path.open("w") as lock:

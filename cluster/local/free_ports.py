@@ -1,8 +1,8 @@
-"""Ports on loopback for servers that are about to start (shell).
+"""Reserves loopback ports for servers that are about to start (shell).
 
-A port that was only looked at may be taken by the time its server binds it: by another cluster that starts, or by a program that calls
-somebody. So each is left in the state TIME_WAIT: for a minute nobody who looks as this module does finds it free, while servers, which bind
-with SO_REUSEADDR, may have it. And all are below Linux's range for outgoing connections.
+A port that was merely probed may be taken before its server binds it, by another starting cluster or by an outgoing
+connection. Each port is therefore left in TIME_WAIT. For a minute this module sees it as taken, while servers can still
+bind it with SO_REUSEADDR. All ports are below Linux's ephemeral range.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ HOST = "127.0.0.1"
 
 
 def free_addresses(count: int) -> list[str]:
-    """The same as "127.0.0.1:port"."""
+    """Return free ports as "127.0.0.1:port" addresses."""
     return [f"{HOST}:{port}" for port in free_ports(count)]
 
 
 def free_ports(count: int) -> list[int]:
-    """Distinct ones that no other call is given in the next minute. Raises `Unavailable`."""
+    """Return distinct free ports that no other call will return for the next minute. Raises `Unavailable`."""
     chosen: list[int] = []
     for port in random.sample(PORTS, len(PORTS)):
         if len(chosen) == count:
@@ -37,13 +37,12 @@ def free_ports(count: int) -> list[int]:
 def _reserve(port: int) -> bool:
     with socket.socket() as listener:
         try:
-            listener.bind(
-                (HOST, port)
-            )  # without SO_REUSEADDR: not one that was just reserved, or whose server restarts
+            # Without SO_REUSEADDR, this fails for a port that was just reserved or whose server is restarting.
+            listener.bind((HOST, port))
         except OSError:
             return False
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.listen(1)
         with socket.create_connection((HOST, port)):
-            listener.accept()[0].close()  # who closes first keeps the port in TIME_WAIT
+            listener.accept()[0].close()  # the side that closes first enters TIME_WAIT
     return True

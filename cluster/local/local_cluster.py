@@ -1,8 +1,7 @@
-"""A cluster of node processes on this machine, with its broker: for `quorate up`, the demo and the tests.
+"""A cluster of node processes and a broker on this machine, for `quorate up`, the demo and the tests.
 
-Everything lives in one directory: cluster.json (ports, chosen once; pids), broker/, and per node its data
-and node.log. Nodes are processes in sessions of their own, so that they outlive the command that started
-them.
+One directory holds everything: `cluster.json` with the ports and PIDs, `broker/`, and each node's data and `node.log`.
+Nodes run in their own process sessions, so that they outlive the command that started them.
 """
 
 from __future__ import annotations
@@ -176,7 +175,7 @@ class LocalCluster:
                 if not is_running(node):
                     try:
                         self._start(state, node)
-                    finally:  # `down` must know it, also after Ctrl-C just now
+                    finally:  # `down` needs the PID, even after a Ctrl-C at this point
                         self._save(state)
             self._await_ready(state, deadline)
             return description_of(state)
@@ -234,7 +233,7 @@ class LocalCluster:
             for process in [*late, *workers]:
                 send(process, signal.SIGKILL)
             await_ends([*late, *workers], 5.0)
-            for child in self._children:  # one that ended by itself may still be letting go of its threads
+            for child in self._children:  # a child that exited by itself may still be ending its threads
                 with suppress(subprocess.TimeoutExpired):
                     child.wait(5)
             self._reap()
@@ -344,7 +343,7 @@ class LocalCluster:
         state: dict[str, Any] = {
             "format": 1,
             "kafka": self._wanted["kafka"] or "",
-            "kafka_config": self._wanted["kafka_config"],  # the file's name: what stands in it is for the nodes alone
+            "kafka_config": self._wanted["kafka_config"],  # only the path; the nodes read the contents
             "own_broker": self._wanted["kafka"] is None,
             "broker_pid": None,
             "handlers": self._wanted["handlers"] or list(HANDLERS),
@@ -373,7 +372,7 @@ class LocalCluster:
         return state
 
     def _with_handlers(self, state: dict[str, Any]) -> dict[str, Any]:
-        """The state of a cluster that was here before, with other handlers if some are asked for. Raises `LocalClusterError`."""
+        """Apply the requested handlers. Raises `LocalClusterError` if the cluster is running with other ones."""
         wanted = self._wanted["handlers"]
         if wanted and wanted != state["handlers"]:
             if any(map(is_running, state["nodes"])):
@@ -403,7 +402,7 @@ class LocalCluster:
     def _start(self, state: dict[str, Any], node: NodeState) -> None:
         folder = Path(node["data_dir"])
         folder.mkdir(parents=True, exist_ok=True)
-        # Our own broker is open: what $QUORATE_KAFKA_.. say of another one would keep nodes out.
+        # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.
         ours = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
         given = ours if state["own_broker"] else os.environ
         with (folder / "node.log").open("ab") as log:
@@ -437,18 +436,18 @@ class LocalCluster:
                 time.sleep(LOOK_S)
 
     def _save(self, state: dict[str, Any]) -> None:
-        """Whole or not at all: a killed `up` must not leave half a file."""
+        """Write `cluster.json` atomically, so that a killed `up` cannot leave a partial file."""
         fresh = self.directory / "cluster.json.new"
         fresh.write_text(json.dumps(state, indent=1) + "\n", encoding="utf-8")
         fresh.replace(self.directory / "cluster.json")
 
     def _reap(self) -> None:
-        """Collects our own ended children, else they stay zombies until this process ends."""
+        """Reap exited children, which would otherwise stay zombies until this process exits."""
         self._children = [child for child in self._children if child.poll() is None]
 
     @contextmanager
     def _locked(self) -> Generator[None, None, None]:
-        """One `up` or `down` at a time, also of other processes. Raises `Unavailable` after LOCK_S."""
+        """Lock the directory against other commands, in any process. Raises `Unavailable` after `LOCK_S`."""
         with ExitStack() as held:
             try:
                 self.directory.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""The command line of a node of a local cluster (pure), from what `cluster.json` remembers."""
+"""Builds the command line of a local cluster's node from `cluster.json` (pure)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.cluster.local.cluster_file import NodeState
 
-HOST = "127.0.0.1"  # where all of them listen, whatever address others dial
+HOST = "127.0.0.1"  # all nodes bind this host, whatever address they advertise
 
 
 def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str = "") -> list[str]:

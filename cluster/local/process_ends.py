@@ -1,4 +1,4 @@
-"""Ending processes that need not be children of this one, and waiting for it (shell around psutil)."""
+"""Signals and waits for processes that need not be children of this one (shell around psutil)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ REAPED_S = 0.01
 
 
 def await_ends(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
-    """-> those that are still there when the time is over."""
+    """Wait for the processes to exit, and return those that are still running after `timeout_s`."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
             return psutil.wait_procs(processes, timeout=max(0.0, deadline - time.monotonic()))[1]
-        except FileNotFoundError:  # Linux 6.15 and later say so of one that is being reaped just now
+        except FileNotFoundError:  # Linux 6.15 and later raise this for a process that is being reaped
             time.sleep(REAPED_S)
 
 
