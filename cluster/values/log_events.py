@@ -45,7 +45,7 @@ class Scanned(NamedTuple):
 
 
 class Leaving(NamedTuple):
-    """The partition is to be handed over. Nothing more of it is scanned, and a `Progress` with `is_last` will follow."""
+    """The partition is being handed over. Scanning has stopped, and a `Progress` with `is_last` will follow."""
 
     partition: LogPartition
 

@@ -57,7 +57,7 @@ def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
 
 
 def decode_queue(fields: Any) -> QueueId:
-    """Return the queue with these unpacked fields. Further fields of later versions are ignored. Raises `RecordError`."""
+    """Return the queue with these unpacked fields, ignoring any that later versions add. Raises `RecordError`."""
     match fields:
         case [str(handler), str(kind), str(priority), str(lane), str(tenant), bool(expires), call, *_] if (
             priority in QUEUES and lane in LANES
@@ -86,7 +86,7 @@ def decode_logged(topic: str, value: bytes) -> tuple[QueueId, bytes]:
 def group_records(
     topic: str, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
 ) -> list[RecordGroup]:
-    """Sort consecutive records of a partition by queue. Checkpoints are left out, and other non-tasks are `UNREADABLE`."""
+    """Group a partition's consecutive records by queue. Checkpoints are omitted; other non-tasks are `UNREADABLE`."""
     if values and values[0].startswith(MAGIC):
         header = values[0][: _header_size(values[0])]
         queue, _ = _decode_or_unreadable(topic, values[0])

@@ -25,10 +25,10 @@ class Grant(NamedTuple):
 
 
 class PartitionReader(Protocol):
-    """A part that reads owned partitions in its own thread. Any thread may call these methods, and none of them waits."""
+    """A part that reads owned partitions in its own thread. Any thread may call these methods, and none waits."""
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
-        """Replace all grants. A number that is missing, or has a new epoch, was lost and is dropped without a commit."""
+        """Replace all grants. A number that is missing or has a new epoch was lost, and is dropped uncommitted."""
 
     def has_released(self, number: int, epoch: int) -> bool:
         """Return whether the handover of a leaving grant is complete."""

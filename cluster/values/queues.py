@@ -76,7 +76,7 @@ class IndexSummary:
     cached_bytes: int = 0
 
 
-# Above this size of a node's index, submits of the handlers that fill it are refused. At twice the size, scanning stops.
+# Above this index size, submits of the handlers that fill the index are refused. At twice the size, scanning stops.
 INDEX_BYTES_MAX = 256 << 20
 INDEX_BYTES_PER_TASK = 4  # two roaring bitmaps with at most two bytes per offset each
 INDEX_BYTES_PER_QUEUE = 1500

@@ -55,7 +55,7 @@ def delay_group(prefix: str) -> str:
 
 
 def partitions_of(topic: str, voters: int) -> int:
-    """Return how many partitions a topic needs. The task topic gets two per voter, so that ownership can be balanced."""
+    """Return how many partitions a topic needs. The task topic gets two per voter, to balance ownership."""
     if is_owner_topic(topic) or is_history_topic(topic):
         return 1
     if is_tier(topic):
