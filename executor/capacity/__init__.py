@@ -1,1 +1,1 @@
-"""How much may run at once, as pure rules: the reserve for short work, room of a lane, limits of a handler, pressure of the machine."""
+"""Pure capacity rules: admission, the reserve for short tasks, backpressure, adaptive limits and machine load."""

@@ -1,31 +1,36 @@
-"""How many more tasks a lane wants: work counted in seconds, so that 800 tasks of 5 ms and 8 of a minute are the same promise.
+"""Computes backpressure: how many more tasks a lane wants, based on seconds of queued work.
 
-Room = Q - queued, Q = clamp(W x T_buf / mean, W, QUEUE_TASKS_MAX): enough to bridge the gap until more can be fetched, no more, because
-what waits here can neither be moved to another node nor overtaken by what was not fetched.
+room = Q - queued, where Q = clamp(slots x BUFFER_S / mean, slots, QUEUE_TASKS_MAX). That is just enough to last until
+more tasks can be fetched. A longer queue would hold tasks that another node cannot take and that unfetched tasks cannot
+overtake.
 """
 
 from __future__ import annotations
 
 BUFFER_S = 0.5
 QUEUE_TASKS_MAX = 2000
-# Before anything is measured: what is fetched can be given back, what is not fetched cannot overtake
+# Assumed until a handler is measured. It is low because surplus tasks can be returned, but unfetched tasks cannot
+# overtake others.
 MEAN_UNKNOWN_S = 0.001
 
 
 def queue_tasks(*, slots: int, mean_s: float) -> int:
-    """Q: how many tasks a lane wants to hold."""
+    """Return Q, the target length of a lane's queue."""
     wanted = slots * BUFFER_S / (mean_s or MEAN_UNKNOWN_S)
     return QUEUE_TASKS_MAX if wanted >= QUEUE_TASKS_MAX else int(min(max(wanted, slots, 1), QUEUE_TASKS_MAX))
 
 
 def room(*, slots: int, mean_s: float, queued: int, blocked: int) -> int:
-    """How many more tasks are wanted. Tasks that wait for a limit of their own count for the hard bound only: they keep no others back."""
+    """Return how many more tasks a lane wants.
+
+    Tasks that are `blocked` by a limit count only toward `QUEUE_TASKS_MAX`, so they do not keep other tasks out.
+    """
     wanted = queue_tasks(slots=slots, mean_s=mean_s)
     return max(0, min(wanted - (queued - blocked), QUEUE_TASKS_MAX - queued)) if queued else wanted
 
 
 class LaneMean:
-    """The mean of what was offered lately, half of the weight on the last 200 tasks; 0.0 before anything is known."""
+    """The decaying mean run time of offered tasks, with a half-life of 200 tasks. It starts at 0.0."""
 
     __slots__ = ("_weight", "_work_s")
 

@@ -1,11 +1,12 @@
-"""How much of one handler and kind may wait for foreign machines at once: Gradient2, measured by latency alone.
+"""The adaptive concurrency limit of an I/O-bound handler and kind: the Gradient2 algorithm, based on latency.
 
-At the end of each window the limit moves towards L x clamp(1.5 x long / short, 0.5, 1) + 4: `short` is the mean of the window, `long` that
-of the last 120 windows. As long as more at once takes no longer, the limit rises; when it takes longer, the other side is full and it
-falls. It starts at 16 and doubles until the first sign of congestion, because from 4 and by steps of one a thousand calls of a second would
-take minutes. It stays where it is while less than half of it is used: what is not used is not measured.
+After each window, the limit L moves toward L x clamp(1.5 x long / short, 0.5, 1) + 4. `short` is the window's mean
+latency, and `long` is the mean of the last 120 windows. The limit thus rises while latency is stable, and falls when
+the remote service saturates. It starts at 16 and doubles until the first sign of congestion, because linear growth
+would take minutes to reach a thousand concurrent one-second calls. It does not change while less than half of it is
+used, because the latency then says nothing about the limit.
 
-What takes less time than any other machine needs to answer has asked none. Then there is nothing to guard, and no limit.
+A handler that is faster than any network round trip calls no remote service, and gets the maximum limit.
 """
 
 from __future__ import annotations
@@ -14,18 +15,18 @@ LIMIT_FIRST = 16.0
 LIMIT_MIN = 4.0
 LIMIT_MAX = 4_096.0
 LOCAL_S = 0.0001
-QUEUE = 4.0  # so many may wait at the other side: else the limit could never rise
+QUEUE = 4.0  # calls that may queue at the remote service; without them the limit could never rise
 TOLERANCE = 1.5
 SMOOTHING = 0.2
 WINDOW_S = 1.0
-WINDOW_START_S = 0.1  # while it doubles
+WINDOW_START_S = 0.1  # while the limit is doubling
 WINDOW_TASKS = 10
-FIRST_WINDOWS = 10  # their plain mean is the first measure
-LONG_WINDOWS = 120  # not tasks: a busy handler would forget within a second how quick it was
+FIRST_WINDOWS = 10  # the long-term mean starts as the plain mean of these windows
+LONG_WINDOWS = 120  # counted in windows, not tasks, or a busy handler would lose its baseline within a second
 
 
 class Limiter:
-    """`limit` is a whole number from 4."""
+    """Adapts `limit`, an integer between `LIMIT_MIN` and `LIMIT_MAX`, to the measured latency."""
 
     def __init__(self) -> None:
         self._value = LIMIT_FIRST
@@ -43,7 +44,10 @@ class Limiter:
         return int(LIMIT_MAX if self._is_local else self._value)
 
     def add(self, wall_s: float, count: int, running: int, now: float) -> str | None:
-        """`count` tasks took `wall_s` together, `running` ran at once. Why the limit is another now, or None."""
+        """Record `count` runs that took `wall_s` in total, at a concurrency of `running`.
+
+        Return the reason if the limit has changed, otherwise `None`.
+        """
         if self._since_s is None:
             self._since_s = now
         self._total_s += wall_s
@@ -57,7 +61,7 @@ class Limiter:
         return self._end_window(max(short_s, 1e-9), peak)
 
     def timed_out(self) -> str:
-        """It did not answer in time: half of that at once."""
+        """Halve the limit after a timeout, and return the reason."""
         self._is_starting = False
         before = self.limit
         self._value = max(LIMIT_MIN, self._value / 2)
@@ -71,7 +75,7 @@ class Limiter:
                 f"{'local' if self._is_local else 'remote'} I/O"
             )
         if self._is_local:
-            return None  # the limit stays as it was, for when it asks another machine after all
+            return None  # keep the learned limit, in case the handler makes remote calls again
         if self._long_s == 0.0:
             self._long_s = short_s
         gradient = min(1.0, max(0.5, TOLERANCE * self._long_s / short_s))
@@ -79,7 +83,7 @@ class Limiter:
         weight = self._windows if self._windows <= FIRST_WINDOWS else LONG_WINDOWS
         self._long_s += (short_s - self._long_s) / weight
         if self._long_s > 2 * short_s:
-            self._long_s *= 0.95  # a bad hour must not be the measure of good ones for long
+            self._long_s *= 0.95  # recover quickly from a period of high latency
         if peak < self._value / 2:
             return None
         before = self.limit

@@ -1,25 +1,26 @@
-"""When the machine itself is short: of memory (nothing more is taken in, no place is added) or of cores (one long process less).
+"""Detects when the machine is short of memory or CPU.
 
-Both let go later than they take hold, so that they do not flutter.
+Memory pressure stops the intake of tasks and the addition of slots. CPU pressure closes slots for long tasks, one at a
+time. Both use hysteresis to avoid flapping.
 """
 
 from __future__ import annotations
 
 from collections import deque
 
-MEMORY_SHARE_MAX = 0.8  # of the limit of the node's group
+MEMORY_SHARE_MAX = 0.8  # of the memory limit
 MEMORY_SHARE_LOW = 0.75
-CPU_PRESSURE_MAX = 40.0  # percent of time in which something waited for a core (some avg10)
+CPU_PRESSURE_MAX = 40.0  # percentage of time in which a process waited for a core (PSI "some avg10")
 CPU_PRESSURE_LOW = 20.0
-LAG_S_MAX = 0.02  # p99: then the node's own thread is late, which delays every task
+LAG_S_MAX = 0.02  # p99 lag of the executor's thread, which delays every task
 LAGS_KEPT = 200
-TURN_S = 0.05  # the executor's thread looks at its runners so often
+TURN_S = 0.05  # the expected interval between turns of the executor's thread
 CALM_S = 30.0
-LONG_MIN = 2  # long tasks that may run at once however short of cores the machine is
+LONG_MIN = 2  # CPU pressure never reduces the slots for long tasks below this
 
 
 class Pressure:
-    """`is_short_of_memory`; `squeezed`: so many long places are closed."""
+    """Tracks memory and CPU pressure. `squeezed` is the number of closed slots for long tasks."""
 
     def __init__(self) -> None:
         self.is_short_of_memory = False
@@ -27,12 +28,12 @@ class Pressure:
         self.squeezed = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
         self._turned_s: float | None = None
-        self._counted_s = 0.0  # one lag each 50 ms at most, however often it turns
+        self._counted_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
         self._calm_since_s: float | None = None
         self._changed_s = 0.0
 
     def turned(self, now: float, *, is_busy: bool) -> None:
-        """The executor's thread came round: within 50 ms, if it got a core and something is to be looked at."""
+        """Record a turn of the executor's thread. While it is busy, any interval beyond `TURN_S` counts as lag."""
         if self._turned_s is not None and now - self._turned_s >= TURN_S:
             self._lags_s.append(now - self._turned_s - TURN_S)
             self._counted_s = now
@@ -43,13 +44,13 @@ class Pressure:
 
     @property
     def lag_s(self) -> float:
-        """The p99 of the lateness of the executor's thread."""
+        """The p99 lag of the executor's thread, in seconds."""
         if not self._lags_s:
             return 0.0
         return sorted(self._lags_s)[int(len(self._lags_s) * 0.99)]
 
     def gauges(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
-        """(decision, why) of each change."""
+        """Apply new measurements, and return `(decision, reason)` for each change."""
         changes: list[tuple[str, str]] = []
         was, self.memory_share = self.is_short_of_memory, memory_share
         self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was else MEMORY_SHARE_MAX)

@@ -1,9 +1,9 @@
-"""How many places rather idle than take long work: the law R.
+"""Computes R, the number of slots out of W that are reserved for short tasks.
 
     R = max(1, floor(r_s), min(ceil(r_s + sqrt(r_s)), W - ceil(r_l / 0.9)))      and at most W - 1
 
-r_s, r_l: seconds of short and long work that arrive in a second. Short work gets what it uses and a margin of a square root for its bursts;
-the margin, but not what it uses anyway, yields when long work would not get through otherwise.
+r_s and r_l are the seconds of short and long work that arrive per second. Short tasks get their mean demand plus a
+square-root margin for bursts. Only that margin is given up when long tasks could not otherwise keep up.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from __future__ import annotations
 import math
 
 WINDOW_S = 5.0
-LONG_LOAD_MAX = 0.9  # of the places for long work; above it waits grow without bound
+LONG_LOAD_MAX = 0.9  # maximum utilization of the slots for long tasks; above it, waits grow steeply
 NEW_WEIGHT = 0.5
 
 
 def reserve(*, slots: int, short: float, long: float) -> int:
-    """R for `slots` places (W); short and long in places."""
+    """Return R for W = `slots`. `short` and `long` are seconds of arriving work per second."""
     wanted = math.ceil(short + math.sqrt(short) - 1e-9)
     bound = slots - math.ceil(long / LONG_LOAD_MAX - 1e-9)
     return max(1, min(max(math.floor(short), min(wanted, bound)), slots - 1))
 
 
 class Arrivals:
-    """Seconds of work per second, decayed over windows of five seconds."""
+    """Decaying arrival rates of short and long work, in seconds per second, updated every five seconds."""
 
     def __init__(self) -> None:
         self._short_s = 0.0
@@ -39,7 +39,7 @@ class Arrivals:
             self._short_s += work_s
 
     def turn(self, now: float) -> bool:
-        """True when a window is over and the rates are new."""
+        """Update the rates if a window has ended, and return whether it has."""
         if self._since_s is None:
             self._since_s = now
             return False

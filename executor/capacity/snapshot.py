@@ -1,7 +1,8 @@
 """The values from which `Capacity` is computed, and the unit in which it counts work.
 
-Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so that a
-full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so sums of them never drift.
+Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so
+that a full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so their sums never
+drift.
 """
 
 from __future__ import annotations
