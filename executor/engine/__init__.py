@@ -1,1 +1,1 @@
-"""What the owner thread works with: sources, handlers, outcomes, and what other threads hand in."""
+"""The owner thread's components: the intake, sources, the handler table and outcome tracking."""

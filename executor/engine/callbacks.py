@@ -14,8 +14,11 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Callbacks:
-    """Called on the owner thread: they must only queue. `done` gets the seqs of tasks that returned None and printed nothing; without
-    it, these are outcomes like all others. `run_times`: told just before `done`, seq and seconds of those that ran for long."""
+    """Callbacks that run on the owner thread and must not block.
+
+    If `done` is set, it receives the seqs of tasks that returned `None` and printed nothing, and `outcomes` does not.
+    `run_times` is called just before `done`, with `(seq, seconds)` for those that took at least a millisecond.
+    """
 
     outcomes: Callable[[list[Outcome]], None]
     done: Callable[[list[int]], None] | None
@@ -26,7 +29,7 @@ class Callbacks:
 
 
 def call_back(callback: Callable[[list[Any]], None] | None, values: list[Any]) -> None:
-    """One callback that raises costs the others nothing."""
+    """Call a callback and log any exception, so that the other callbacks still run."""
     if callback is not None:
         try:
             callback(values)

@@ -1,7 +1,7 @@
-"""From the outcome of a check's run to the check's answer. A core.
+"""Converts the outcome of a check's run to the check's answer (core).
 
-However the run ended, there is an answer: a check that returned gives its own, everything else is UNKNOWN, with the reason.
-Errors and traces of checks are not passed on: drivers like to put passwords into them.
+A check that did not return a valid answer yields UNKNOWN with a reason. Error messages and tracebacks of checks are
+dropped, because database drivers often put passwords in them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.executor.task import Answer, CheckResult, Outcome, Status
 
 
 def check_outcome(outcome: Outcome, name: str, declared: Handler | None) -> Outcome:
-    """`outcome`: of a run of the check of handler `name`; `declared`: that check as a handler."""
+    """Return `outcome` with the answer of the check of handler `name`. `declared` is that check's declaration."""
     checked = _answer(outcome.result) if outcome.status is Status.DONE else None
     if checked is None:
         checked = CheckResult(Answer.UNKNOWN, _why(outcome, name, declared))

@@ -1,6 +1,7 @@
-"""Which handlers, checks and submitted functions there are, and which tasks can be run with them. A core.
+"""The table of available handlers, checks and submitted functions (core).
 
-Handlers come with the hello of a runner, functions when they are submitted. A check is a handler of its own, under a name of its own.
+Handlers are added when a runner declares them, and functions when they are submitted. A check is registered as a
+separate handler with its own name.
 """
 
 from __future__ import annotations
@@ -21,8 +22,13 @@ Refusal = tuple[Task, Status, str]
 
 
 class HandlerTable:
-    """`handlers`: those that tasks may name; the executor's own mapping, which others read. `callable`: these and their checks.
-    `functions`: by name, what a runner must be told of a submitted one."""
+    """Looks up declarations by name.
+
+    Attributes:
+        handlers: The handlers that tasks may name. This is `Executor.handlers`, which other threads read.
+        callable: The handlers and their checks.
+        functions: For each submitted function, the name, module and file from which a runner imports it.
+    """
 
     def __init__(self, handlers: dict[str, Handler]) -> None:
         self.handlers = handlers
@@ -38,8 +44,10 @@ class HandlerTable:
                 self.checks[check.name] = self.callable[check.name] = check
 
     def replace_all(self, in_force: Mapping[str, Handler], home: Source) -> list[str]:
-        """These are the declared handlers now; submitted functions are called by runners of `home`. Returns the names that are gone, those
-        of checks among them."""
+        """Replace the declared handlers, and assign submitted functions to the source `home`.
+
+        Return the names of the handlers and checks that were removed.
+        """
         self.declare(in_force.values())
         self.declare([replace(self.handlers[name], source=home) for name in self.functions])
         kept = {*in_force, *self.functions}
@@ -51,12 +59,12 @@ class HandlerTable:
         return gone
 
     def add_function(self, function: SubmittedFunction, source: Source) -> None:
-        """It is run under its name by runners of this source; each is told of it before its first task."""
+        """Register a submitted function. Each runner of `source` loads it before running its first task."""
         self.declare([replace(function.declaration, source=source)])
         self.functions[function.name] = function.fields
 
     def sort(self, tasks: Sequence[Task], handlers: Mapping[str, Handler]) -> tuple[Sequence[Task], list[Refusal]]:
-        """Those that can be run by one of `handlers`; and the others, each with its end."""
+        """Split tasks into those that `handlers` can run and refusals, each with its status and error message."""
         good = [task for task in tasks if task[3] in handlers and len(task[4]) <= PAYLOAD_BYTES_MAX]
         if len(good) == len(tasks):
             return good, []

@@ -1,7 +1,7 @@
-"""What other threads hand to the executor's own thread: tasks, and commands that run there (shell).
+"""The bounded, ordered inbox through which other threads pass tasks and commands to the owner thread (shell).
 
-Everything waits in here, in the order in which it came, until the owner thread takes it; an eventfd wakes that. What is held, here and
-further on, is bounded. The rooms are those that the owner thread counted last, less what has come in since: never more than was meant.
+An eventfd wakes the owner thread. The task limit covers the whole executor, not only this inbox. A lane's room is the
+owner thread's latest figure minus all tasks offered since, so it is never overstated.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.executor.task import Lane, Task
 HELD_TASKS_MAX = 20_000
 COMMANDS_MAX = 10_000
 ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
-LOOKS = 20  # a machine that stood still for longer has used up one of them only
+LOOKS = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
 
 _WORK = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 _CLOSED = Snapshot()
@@ -35,11 +35,11 @@ Item = Sequence[Task] | Callable[[], None]
 
 
 class CheckRequests(tuple[Task, ...]):
-    """Tasks whose checks are to be asked, in the place of tasks that are to be run."""
+    """Tasks whose checks are to be called instead of their handlers."""
 
 
 class Intake:
-    """`held`: tasks that were taken and have not been reported as ended yet."""
+    """The owner thread's inbox. `held` counts accepted tasks whose outcomes have not been reported yet."""
 
     def __init__(self) -> None:
         self.fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -47,11 +47,11 @@ class Intake:
         self.held = 0
         self._changed = threading.Condition()
         self._inbox: list[Item] = []
-        self._commands = 0  # of the inbox
+        self._commands = 0  # number of commands in the inbox
         self._rooms: Mapping[Lane, int] = {}
-        self._unaccounted = 0  # offered after the rooms were counted
+        self._unaccounted = 0  # tasks offered since the rooms were last computed
         self._snapshot = _CLOSED
-        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # size and works of each unaccounted offer
+        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # size and works per unaccounted offer
         self.is_open = False
         self._is_awake = False
         self._owner: threading.Thread | None = None
@@ -63,7 +63,10 @@ class Intake:
     # For other threads.
 
     def offer(self, tasks: Sequence[Task], *, wait: bool = False) -> None:
-        """Takes all or none. `wait`: until there is room, on any thread but the owner's."""
+        """Accept all of the tasks or none.
+
+        With `wait`, block while the executor is full, except on the owner thread.
+        """
         with self._changed:
             if wait and self._owner is not threading.current_thread():
                 self._changed.wait_for(lambda: not self.is_open or self.held + len(tasks) <= HELD_TASKS_MAX)
@@ -80,7 +83,7 @@ class Intake:
             self._put(tasks)
 
     def offer_again(self, tasks: Sequence[Task]) -> None:
-        """For the owner thread: tasks that it has just reported as ended, and that are to run once more."""
+        """Requeue tasks that have just ended and must run again, ignoring the limit. Owner thread only."""
         if tasks:
             with self._changed:
                 self._put(tasks)
@@ -92,12 +95,12 @@ class Intake:
         if isinstance(tasks, CheckRequests):
             works = [((check_name(handler), kind), count) for (handler, kind), count in works]
         self._offers.append((len(tasks), works))
-        # A copy, as the caller may use the list again.
+        # Copy the list, because the caller may reuse it.
         self._inbox.append(tasks if isinstance(tasks, tuple) else tuple(tasks))
         self._wake()
 
     def room(self, lane: Lane) -> int:
-        """How many more tasks of this lane are wanted now."""
+        """Return how many more tasks the lane wants."""
         with self._changed:
             return max(0, self._rooms.get(lane, 0) - self._unaccounted) if self.is_open else 0
 
@@ -111,7 +114,10 @@ class Intake:
             return Capacity(self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.held)
 
     def post(self, command: Callable[[], None]) -> None:
-        """Runs it soon on the owner thread, or here if that was never started. Raises ExecutorStopped when it has ended."""
+        """Queue a command for the owner thread, or run it directly if that thread was never started.
+
+        Raises `ExecutorStopped` if the thread has ended, and `ExecutorFull` if too many commands are pending.
+        """
         if self._owner is None:
             command()
             return
@@ -125,7 +131,7 @@ class Intake:
             self._wake()
 
     def call(self, function: Callable[[], T]) -> T:
-        """What it returns on the owner thread, or here while that is not running."""
+        """Run a function on the owner thread and return its result. If that thread is not running, call it directly."""
         if self._owner is None or self._owner is threading.current_thread():
             return function()
         result: Future[T] = Future()
@@ -156,7 +162,7 @@ class Intake:
     # For the owner thread.
 
     def take(self) -> list[Item]:
-        """All that has come in. To be called after each wake, so that none is lost."""
+        """Remove and return all queued items. Call this after every wakeup."""
         with self._changed:
             if self._is_awake:
                 self._is_awake = False
@@ -177,17 +183,17 @@ class Intake:
                 self._changed.notify_all()
 
     def close(self) -> list[Item]:
-        """Takes nothing any more; returns what had come in."""
+        """Stop accepting items, and return those that are still queued."""
         with self._changed:
             self.is_open = False
             self._changed.notify_all()
         return self.take()
 
     def release(self) -> None:
-        """After `close`, when nothing waits for the descriptor any more."""
+        """Close the eventfd. Call this after `close`, once no selector uses the descriptor."""
         self._close_fd()
 
     def wait_until_empty(self) -> None:
-        """Until nothing is held, or it is closed."""
+        """Block until the executor holds no tasks or the intake is closed."""
         with self._changed:
             self._changed.wait_for(lambda: not self.is_open or not self.held)

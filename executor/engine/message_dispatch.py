@@ -1,6 +1,6 @@
-"""From a message of a runner to what follows from it for tasks, sources and scheduler.
+"""Routes runner messages to the outcome tracker, the sources and the scheduler.
 
-Each message was checked when it was parsed (`runners/messages.py`), so whatever is raised in here is a fault of our own.
+`runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WHY_RETIRED = "a task with a lease did not stop, and killing its process is the 
 
 
 class MessageDispatch:
-    """`progress`: what running tasks reported of themselves, not passed on yet."""
+    """Dispatches runner messages. `progress` collects progress reports until the owner thread passes them on."""
 
     def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, sources: SourceChanges) -> None:
         self.progress: list[Progress] = []

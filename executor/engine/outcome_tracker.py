@@ -1,12 +1,11 @@
-"""One outcome for each accepted task, from what runners report and from how they end. A core: values in, outcomes collected.
+"""Produces exactly one outcome per accepted task, from the reports and exits of runners (core).
 
-The scheduler knows which tasks are in a runner and names each only once, so a result that comes twice, or after a verdict, counts for
-nothing. A cancelled task ends as it really ended: if it was done first, it is done.
+The scheduler releases each task from its runner only once, so duplicate and late results are ignored. A cancelled task
+gets its actual outcome: if it finished first, it is done. Outcomes are recorded before statistics are updated, so that
+a bug in the statistics cannot lose an outcome.
 
-An outcome is noted before anything is learnt from it, so that a fault in what learns costs no task its outcome.
-
-The outcome of a task with a lease says that nothing of it runs any more, so that it can run elsewhere. When its runner abandons a thread
-or coroutine that does not stop, the outcome is held back until that has stopped after all, or the runner is gone.
+The outcome of a leased task guarantees that its code has stopped, so that the task can run elsewhere. If a runner
+abandons a thread or coroutine of such a task, the outcome is held back until that code stops or the runner exits.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from quorate.executor.task import Fault, Outcome, Sample, Status, Task
 
 _FAILURES = (Status.FAILED, Status.TIMED_OUT)
 DEATHS_MAX = 100
-LONG_S = 0.001  # whoever looks wants to know how long it ran
+LONG_S = 0.001  # minimum run time that is reported in `run_times`
 _DEATHS = (Status.DIED, Status.TIMED_OUT)
 _NOT_BEGUN = (Status.RETURNED, Status.EXPIRED)
 
-# The hot path: an outcome that says nothing but "done", made without going through the class's own constructor (0.1 us instead of 0.3).
+# The hot path builds a plain "done" outcome without the named tuple's constructor (0.1 us instead of 0.3).
 _new = tuple.__new__
 _DONE = Outcome(0, 0, Status.DONE)[2:]
 _SEQ = itemgetter(Task._fields.index("seq"))
@@ -39,7 +38,7 @@ _HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "k
 
 
 class RunReport(NamedTuple):
-    """Handlers of which runs in a runner of this source went well, and failed; each as often as it did."""
+    """The handlers whose runs succeeded (`well`) or failed (`badly`, once per failure) in a runner of `source`."""
 
     source: Source
     well: Collection[str]
@@ -47,7 +46,7 @@ class RunReport(NamedTuple):
 
 
 class Death(NamedTuple):
-    """A run whose process ended before it could say how; `source`: of that process."""
+    """A run whose process, a runner of `source`, exited before it reported an outcome."""
 
     source: Source
     task: Task
@@ -56,40 +55,47 @@ class Death(NamedTuple):
 
 
 class OutcomeTracker:
-    """`splits`: tasks that returned None and printed nothing are reported apart, by their seqs. `counts`: outcomes since the start.
-    `is_stopping`: what never began is not run any more, but RETURNED. `is_watching`: runs that went well are reported in `reports` too.
-    `deaths`: not told to another worker yet; the oldest are left out while there is none. `run_times`: seq and seconds of those that are
-    reported by their seqs and ran for `LONG_S` or more."""
+    """Collects outcomes until the owner thread takes them.
+
+    With `splits`, tasks that returned `None` and printed nothing are reported separately, by seq only.
+
+    Attributes:
+        counts: Number of outcomes by status since the start.
+        is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
+        is_watching: `reports` includes successful runs as well as failed ones.
+        deaths: Deaths that have not yet been sent to another worker. The oldest are dropped beyond `DEATHS_MAX`.
+        run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `LONG_S`.
+    """
 
     def __init__(self, scheduler: Scheduler, *, splits: bool = False) -> None:
         self.outcomes: list[Outcome] = []  # not reported yet
-        self._done: list[int] = []  # the same, by seq
+        self._done: list[int] = []  # seqs that are not reported yet
         self.run_times: list[tuple[int, float]] = []
         self._splits = splits
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
-        self.asked = 0  # checks, ever
+        self.asked = 0  # total number of checks
         self.is_watching = False
         self.reports: list[RunReport] = []
         self.deaths: deque[Death] = deque(maxlen=DEATHS_MAX)
-        self._checks: dict[int, tuple[str, Handler | None]] = {}  # seq -> of this handler, declared so
+        self._checks: dict[int, tuple[str, Handler | None]] = {}  # seq -> handler name, declaration of its check
         self._scheduler = scheduler
-        # Number of a task that is taken back -> its runner, and how it ends if it had not begun.
+        # Number of a task that is being taken back -> its runner, and its status if it has not started.
         self._taken_back: dict[int, tuple[int, Status]] = {}
-        self._kill_at_s: dict[int, float] = {}  # of these, those that may be killed for it
+        self._kill_at_s: dict[int, float] = {}  # task number -> time at which its runner is killed
         self._displaced: dict[int, Task] = {}  # by seq
-        self._held_back: dict[int, dict[int, Outcome]] = {}  # runner -> number
+        self._held_back: dict[int, dict[int, Outcome]] = {}  # runner -> task number -> outcome
 
     def end(self, task: Task, status: Status, error: str | None = None) -> None:
-        """It ends without a runner."""
+        """Record an outcome that no runner reported."""
         self._add(Outcome(task.seq, task.key, status, None, error))
 
     def displaced(self, tasks: Sequence[Task]) -> None:
-        """These wait, and the scheduler may not know them any more, because of a fault of its own."""
+        """Remember queued tasks that the scheduler may have lost in an internal error, so that `stop` returns them."""
         self._displaced.update((task.seq, task) for task in tasks)
 
     def stop(self) -> None:
-        """What waits is RETURNED, and what turns out not to have begun will be."""
+        """Return all queued tasks. From now on, tasks that are recalled from runners are returned too."""
         self.is_stopping = True
         waiting, self._displaced = self._displaced, {}
         waiting.update((task.seq, task) for task in self._scheduler.take_all())
@@ -97,12 +103,14 @@ class OutcomeTracker:
             self.end(task, Status.RETURNED)
 
     def expect_check(self, seq: int, handler: str, declared: Handler | None) -> None:
-        """What ends under this number is the check of `handler`."""
+        """Record that the task `seq` is a call of the check of `handler`."""
         self._checks[seq] = handler, declared
 
     def take(self) -> tuple[list[Outcome], list[int]]:
-        """What is not reported yet: outcomes, and seqs of those reported apart. Of checks they are the answers, and count for nothing
-        else."""
+        """Remove and return the unreported outcomes and the seqs of separately reported tasks.
+
+        Outcomes of checks are converted to answers and excluded from `counts`.
+        """
         outcomes, self.outcomes = self.outcomes, []
         done, self._done = self._done, []
         if self._checks:
@@ -123,8 +131,11 @@ class OutcomeTracker:
     def take_back(
         self, seqs: Collection[int], unbegun: Status, now: float, kill_after_s: float | None
     ) -> tuple[list[Task], list[tuple[int, int]]]:
-        """Those that waited have ended as `unbegun`. Of the others runner and number: interrupt them; one that had not begun ends so
-        too."""
+        """End the matching queued tasks with the status `unbegun`.
+
+        Return those tasks, and `(runner, number)` for the matching tasks in runners, which the caller must recall or
+        interrupt. Any of these that has not started also ends as `unbegun`.
+        """
         waiting = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
         for task in waiting:
             self.end(task, unbegun)
@@ -136,26 +147,26 @@ class OutcomeTracker:
         return waiting, sent
 
     def hold(self, lease: int, now: float) -> None:
-        """No other lease is held: what waits for one is returned."""
+        """End queued tasks as RETURNED if they need a lease other than `lease`."""
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):
             self.end(task, Status.RETURNED)
 
     def overdue(self, now: float) -> list[tuple[int, int]]:
-        """Runner and number of interrupted tasks that may be killed now; each once."""
+        """Return `(runner, number)` for interrupted tasks whose kill deadline has passed, each only once."""
         due = [number for number, at_s in self._kill_at_s.items() if now >= at_s]
         for number in due:
             del self._kill_at_s[number]
         return [(self._taken_back[number][0], number) for number in due]
 
     def _forget(self, number: int) -> Status | None:
-        """How it ends if it had not begun, if it was taken back."""
+        """Stop tracking a task that is being taken back, and return its `unbegun` status. Otherwise return `None`."""
         self._kill_at_s.pop(number, None)
         return self._taken_back.pop(number, (0, None))[1]
 
-    # What runners report.
+    # Reports from runners.
 
     def done(self, runner: int, numbers: Sequence[int], samples: Sequence[Sequence[Any]], now: float) -> None:
-        """These returned None and printed nothing; `samples`: number and fields of some of them."""
+        """Record tasks that returned `None` and printed nothing. Each sample row starts with its task's number."""
         found = self._scheduler.ended(runner, numbers, now)
         tasks = [task for task in found if task is not None]
         if self._splits and not self._checks:
@@ -197,11 +208,11 @@ class OutcomeTracker:
         self._take_in(runner, rows, now, is_abandoned=False)
 
     def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float) -> bool:
-        """It is known how these ended, but their code still runs. True: one of them had a lease, so its outcome has to wait."""
+        """Record tasks that have an outcome but are still running. Return whether an outcome is held for a lease."""
         return self._take_in(runner, rows, now, is_abandoned=True)
 
     def _take_in(self, runner: int, rows: Sequence[ResultRow], now: float, *, is_abandoned: bool) -> bool:
-        """True: some outcome is held back."""
+        """Record result rows, and return whether any outcome is held back."""
         tasks = self._scheduler.ended(runner, [row[0] for row in rows], now)
         counts: Counter[HandlerKind] = Counter()
         timed_out: Counter[HandlerKind] = Counter()
@@ -247,7 +258,7 @@ class OutcomeTracker:
             tally.failed(handler, count)
 
     def abandoned_stopped(self, runner: int, numbers: Sequence[int]) -> None:
-        """The code of these that were abandoned has ended after all."""
+        """Release the held outcomes of abandoned tasks whose code has now stopped."""
         held = self._held_back.get(runner, {})
         for number in numbers:
             outcome = held.pop(number, None)
@@ -275,14 +286,14 @@ class OutcomeTracker:
             self._scheduler.measured(*each, taken, counts[each], now, timed_out=timed_out.get(each, 0))
 
     def unsendable(self, runner: int, number: int, why: str, now: float) -> None:
-        """A value in it cannot be sent to a runner."""
+        """Fail a task that cannot be serialized for its runner."""
         (task,) = self._scheduler.ended(runner, [number], now)
         if task is not None:
             text = f"task {task.seq} of {task.handler!r} cannot be sent to a worker: {why}"
             self.end(task, Status.FAILED, text)
 
     def recalled(self, runner: int, numbers: Sequence[int], now: float) -> None:
-        """These never began."""
+        """Requeue tasks that a runner never started, or end them if they were taken back or the executor stops."""
         back: list[int] = []
         for number in numbers:
             unbegun = self._forget(number) or (Status.RETURNED if self.is_stopping else None)
@@ -305,7 +316,7 @@ class OutcomeTracker:
         killed: KillReason | None,
         now: float,
     ) -> None:
-        """`name` of the runner and `how` it ended are for people."""
+        """Apply the verdicts on an exited runner's tasks. `name` and `how` are used in error messages."""
         self.recalled(runner, [number for number, status in verdicts if status is Status.RETURNED], now)
         for number, status in verdicts:
             if status is Status.RETURNED:
@@ -334,7 +345,7 @@ class OutcomeTracker:
 
 
 def _place(numbers: Sequence[int], number: int) -> int:
-    at = number - numbers[0]  # mostly they ended in order
+    at = number - numbers[0]  # tasks usually end in order
     return at if 0 <= at < len(numbers) and numbers[at] == number else numbers.index(number)
 
 

@@ -1,8 +1,8 @@
-"""What follows from a change of sources: for handlers that can be called, for tasks that wait, for runners. A core.
+"""Applies changes of sources to the handler table, the queues and the runners (core).
 
-`SourceVersions` knows which versions there are and whose handlers are in force; the rest of the executor is brought in line with it here.
-Queues go to the runners of the source that has their handler now. What waits for a handler that is gone ends as UNKNOWN_HANDLER: another
-node may have it. Runners of a version that is not needed any more finish what they have, and end.
+`SourceVersions` decides which versions and handlers are active, and this module updates the rest of the executor. A
+queue moves to the source that now provides its handler. Queued tasks of a removed handler end as UNKNOWN_HANDLER,
+because another node may have it. Runners of an obsolete version finish their tasks and exit.
 """
 
 from __future__ import annotations
@@ -24,8 +24,11 @@ SWEEP_S = 0.05
 
 
 class SourceChanges:
-    """Used by the owner thread only. `guarantee`: of handlers that declare none. Handlers that come when the executor `is_up` have to keep
-    it; the program that starts the executor looks at those that were there before."""
+    """Applies changes of sources. Used by the owner thread only.
+
+    `guarantee` is the default for handlers that declare none. Handlers that load after the executor `is_up` are
+    validated against it here. The program that starts the executor validates the earlier ones.
+    """
 
     def __init__(
         self,
@@ -41,17 +44,17 @@ class SourceChanges:
         self._scheduler, self._outcomes = scheduler, outcomes
         self._guarantee, self._is_up = guarantee, is_up
         self._unproven: frozenset[str] = frozenset()
-        self._gone: set[str] = set()  # handlers that were here
+        self._gone: set[str] = set()  # names of removed handlers
         self._swept_s = 0.0
 
     def add(self, source: Source, now: float) -> None:
-        """A new source, or a new version of one."""
+        """Add a source, or a new version of a source."""
         if self._versions.add(source):
             self._scheduler.add(source)
             self._settle(now)
 
     def add_function(self, function: SubmittedFunction, now: float) -> None:
-        """One that was submitted without a declaration."""
+        """Add a submitted function that is not a loaded handler."""
         self._table.add_function(function, self._versions.for_functions)
         self._settle(now)
 
@@ -61,7 +64,7 @@ class SourceChanges:
         return is_there
 
     def emptied(self, source: Source, now: float) -> None:
-        """The last runner of a remote source has left. Its tasks go to others that have its handlers, or wait for one to come."""
+        """Handle the loss of a remote source's last runner. Its tasks move to other sources if possible, or wait."""
         self._versions.step_back(source.name)
         self._settle(now)
 
@@ -81,7 +84,7 @@ class SourceChanges:
         self._settle(now)
 
     def turn(self, now: float) -> None:
-        """After each turn of the thread: looks at how tasks ended, if that is of interest."""
+        """Pass recent successes and failures to `SourceVersions`, and apply its decisions. Called in every turn."""
         if self._gone and now - self._swept_s >= SWEEP_S:
             self._sweep(now)
         if not (self._outcomes.reports or self._outcomes.is_watching):
@@ -95,7 +98,7 @@ class SourceChanges:
             self._settle(now)
 
     def _sweep(self, now: float) -> None:
-        """Ends what waits for handlers that are gone; a runner that dies returns more of it later."""
+        """End the queued tasks of removed handlers. This is repeated, because a dying runner can requeue more."""
         self._swept_s = now
         for task in self._scheduler.backlog.take(self._gone) if self._gone else ():
             self._outcomes.end(task, Status.UNKNOWN_HANDLER, f"handler {task.handler!r} was unloaded from this node")

@@ -1,11 +1,11 @@
-"""Which versions of which sources there are, what became of each, and whose handlers are in force. A core.
+"""Tracks the versions of each source and decides whose handlers are active (core).
 
-A source that comes under a name that is there already is a new version. It is loaded beside the old one, which goes on; when a runner of it
-says hello, its handlers take over. Then it is *on trial*: the old version is kept, with nothing to do, until each handler that it shares
-with the new one has had a run that went well, or a minute has passed. If the first five runs of such a handler all fail, though the old
-version's did not, the old version gets its handlers back. A version that cannot be loaded takes over nothing.
+A source with an existing name is a new version. It loads while the old version keeps running, and takes over when its
+first runner is ready. It is then *on trial*: the old version is kept idle until each handler that both versions have
+has succeeded once, or a minute has passed. If the first five runs of such a handler all fail, and it was not already
+failing, the source is rolled back. A version that cannot be loaded never takes over.
 
-When two sources declare a handler of one name, it is that of the source whose name was there first.
+If two sources declare the same handler name, the source that was added first wins.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from enum import StrEnum
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Kind, Source
 
-RUNS = 5  # that all fail say that it is the handler, not the tasks
+RUNS = 5  # this many consecutive failures indicate a broken handler rather than bad tasks
 TRIAL_S = 60.0
 
 
@@ -59,7 +59,10 @@ class SourceStatistics:
 
 @dataclass(slots=True, kw_only=True)
 class _Line:
-    """All versions of one name. `coming`: being loaded. `former`: kept while `unproven` names handlers of the current one."""
+    """All versions of one source name.
+
+    `coming` is being loaded. `former` is kept for a rollback while `current` has `unproven` handlers.
+    """
 
     current: Source
     state: SourceState = SourceState.LOADING
@@ -69,13 +72,18 @@ class _Line:
     former: Source | None = None
     former_declared: tuple[Handler, ...] = ()
     unproven: set[str] = field(default_factory=set)
-    doubled: set[str] = field(default_factory=set)  # names of another source, that this was told of
+    doubled: set[str] = field(default_factory=set)  # duplicate handler names that have already been reported
     trial_ends_s: float = 0.0
 
 
 class SourceVersions:
-    """`troubles`: each new one, for the log. `leaving`: versions that are not needed any more, whose runners are to be ended. `failing`:
-    how many runs in a row have failed, of each handler."""
+    """The versions of all sources.
+
+    Attributes:
+        troubles: New error messages, for the caller to log.
+        leaving: Obsolete versions, whose runners the caller must drain.
+        failing: Number of consecutive failed runs, by handler.
+    """
 
     def __init__(self, first: Source) -> None:
         self.troubles: list[str] = []
@@ -83,10 +91,10 @@ class SourceVersions:
         self.failing: dict[str, int] = {}
         self._lines = {first.name: _Line(current=first)}
 
-    # What operators want.
+    # Operator commands.
 
     def add(self, source: Source) -> bool:
-        """A new source, or a new version. False: just this one is there, or on its way."""
+        """Add a source or a new version. Return `False` if this version is already current or loading."""
         line = self._lines.get(source.name)
         if line is None:
             self._lines[source.name] = _Line(current=source)
@@ -103,7 +111,7 @@ class SourceVersions:
         return True
 
     def disable(self, name: str) -> bool:
-        """Nothing of it runs any more, until it is added again. False: there is none."""
+        """Disable a source until it is added again. Return `False` if it is unknown or already disabled."""
         line = self._lines.get(name)
         if line is None or line.state is SourceState.DISABLED:
             return False
@@ -113,8 +121,10 @@ class SourceVersions:
         return True
 
     def step_back(self, name: str) -> None:
-        """It has no runner any more, and none can be started: other sources with the same handlers come before it. Forgotten if all are
-        taken."""
+        """Give a remote source without runners the lowest precedence.
+
+        Remove it if other sources provide all of its handlers.
+        """
         if name not in self._lines or self.is_disabled(name):
             return
         line = self._lines.pop(name)
@@ -128,13 +138,13 @@ class SourceVersions:
         line = self._lines.get(name)
         return line is not None and line.state is SourceState.DISABLED
 
-    # What runners say.
+    # Events from runners.
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
-        """A runner of it said hello."""
+        """Record that a runner has loaded the source and declared these handlers."""
         line = self._lines.get(source.name)
         if line is None or source not in (line.current, line.coming):
-            return  # it is leaving
+            return  # the version is obsolete
         own = tuple(replace(handler, source=source) for handler in declared)
         if source == line.coming:
             self._take_over(line, own, now)
@@ -144,7 +154,7 @@ class SourceVersions:
                 line.state = SourceState.READY
 
     def failed(self, source: Source, why: str) -> None:
-        """A runner of it did not come up. What others of it run goes on."""
+        """Record that a runner failed to start. Other runners of a current version are not affected."""
         line = self._lines.get(source.name)
         if line is None:
             return
@@ -160,7 +170,7 @@ class SourceVersions:
             self._trouble(line, why)
 
     def ran(self, source: Source, well: Iterable[str], badly: Iterable[str]) -> None:
-        """Handlers of which runs went well, or failed, in runners of this source."""
+        """Record successful and failed runs by handler name, which may end a trial or cause a rollback."""
         line = self._lines.get(source.name)
         if line is None or source != line.current:
             return
@@ -185,15 +195,15 @@ class SourceVersions:
 
     @property
     def is_watching(self) -> bool:
-        """Runs that go well are of interest too."""
+        """Whether successful runs must be reported as well as failed ones."""
         return bool(self.failing) or any(line.unproven for line in self._lines.values())
 
     def unproven(self) -> frozenset[str]:
-        """Handlers of versions on trial that had no run yet that went well."""
+        """Return the handlers that are on trial and have not yet had a successful run."""
         return frozenset(name for line in self._lines.values() for name in line.unproven)
 
     def in_force(self) -> dict[str, Handler]:
-        """By name, each with its source on it."""
+        """Return the active handlers by name, each with its `source` set."""
         found: dict[str, Handler] = {}
         for line in self._lines.values():
             for handler in line.declared:
@@ -206,14 +216,14 @@ class SourceVersions:
 
     @property
     def for_functions(self) -> Source:
-        """Whose runners take functions that were submitted as they are."""
+        """The source whose runners run submitted functions."""
         lines = self._lines.values()
         usable = (line.current for line in lines if line.state is not SourceState.DISABLED)
         return next((source for source in usable if source.kind is Kind.PYTHON), PLAIN)
 
     @property
     def is_settled(self) -> bool:
-        """Of each one is known whether it can be loaded."""
+        """Whether every source has either loaded or failed to load."""
         return all(line.state is not SourceState.LOADING for line in self._lines.values())
 
     @property
@@ -231,13 +241,13 @@ class SourceVersions:
             for line in self._lines.values()
         ]
 
-    # Within.
+    # State changes.
 
     def _take_over(self, line: _Line, own: tuple[Handler, ...], now: float) -> None:
         assert line.coming is not None
         if line.former is None:
             line.former, line.former_declared = line.current, line.declared
-        else:  # the current one was never proven: it is not what one would go back to
+        else:  # the current version is still on trial, so the former one remains the rollback target
             self._leave(line.current)
         before = {handler.name for handler in line.former_declared}
         failed_before = {name for name, count in self.failing.items() if count >= RUNS}
