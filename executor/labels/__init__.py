@@ -1,1 +1,1 @@
-"""What handlers cost, measured, and the lane that follows from it."""
+"""Measures the cost of handlers and assigns each to a lane."""

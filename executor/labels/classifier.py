@@ -1,12 +1,12 @@
-"""The label of one (handler, kind), from what its runs cost: which resource, short or long, and why. A pure core.
+"""Classifies one handler and kind as CPU-bound or I/O-bound, and as short or long (core).
 
-It begins *open*: the first runs only hint. It is *settled* when there is enough to judge: 50 samples, or 10 that took 10 s together or
-stand for 100 runs; for "long" three runs that overran are enough. From then on it changes with hysteresis: to long at once, to short only
-after minutes, between cpu and io only after three windows that agree. A wrong "short" makes others wait; a wrong "long" only costs its own
-tasks some time.
+A label starts *open*, which means provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or
+represent 100 runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to
+short only after minutes, and between CPU and I/O only after three windows agree. A wrong "short" delays other tasks,
+whereas a wrong "long" delays only the handler's own.
 
-The resource is never told by cpu / wall alone: beside a busy thread of the same process pure computing shows 0.3, native code 0.05. A
-coroutine belongs to its loop, and to io, until it holds the loop up.
+The ratio of CPU time to wall time alone would mislead: next to a busy thread in the same process, pure computation
+shows 0.3 and native code 0.05. A coroutine counts as I/O-bound until it blocks its event loop.
 """
 
 from __future__ import annotations
@@ -19,40 +19,46 @@ from quorate.executor.task import Resource, Sample
 
 SETTLED_SAMPLES = 50
 SETTLED_FEW_SAMPLES = 10
-SETTLED_FEW_S = 10.0  # long runs say more, and 50 of them may take an hour
-SETTLED_FEW_AMONG = 100  # runs; a handler that is not measured each time is known to be brief
+SETTLED_FEW_S = 10.0  # long runs are more informative, and 50 of them may take an hour
+SETTLED_FEW_AMONG = 100  # runs; only very short handlers are sampled rather than measured in every run
 
-# A run that computes that long is in the way of others, unless it hardly does anything but wait.
+# A run with this much CPU time delays others, so it counts as I/O-bound only if it is almost always blocked.
 CPU_S = 0.020
 SHARE_CPU, SHARE_CPU_HARDLY = 0.5, 0.05
-BLOCKED_MIN_S = 0.001  # a wait that is worth a thread; below, threads would only share one core
+BLOCKED_MIN_S = 0.001  # with less blocked time, additional threads would only compete for one core
 
-OVERRUNS, OVERRUNS_AMONG = 3, 100  # that many among so many runs: long
+OVERRUNS, OVERRUNS_AMONG = 3, 100  # 3 overruns within 100 runs make a handler long
 OVERRUN_SHARE = OVERRUNS / OVERRUNS_AMONG
-# Among less than SETTLED_SAMPLES: a larger share; and there may be no place for a third until these end
+# Fewer overruns suffice while the label is open: they are a larger share of the runs, and there may be no slot for a
+# third run until they end.
 OPEN_OVERRUNS = 2
-CALM_S, CALM_SAMPLES = 300.0, 50  # before a long handler is short again
-CALM_SHARE = 0.005  # well below OVERRUN_SHARE, or it would come back at once
-OPEN_S = 600.0  # a run that overran and never said how it ended is forgotten
-CAREFUL_S = 10.0  # after an overrun its tasks go one at a time
+CALM_S, CALM_SAMPLES = 300.0, 50  # required before a long handler becomes short again
+CALM_SHARE = 0.005  # well below OVERRUN_SHARE, or the label would immediately change back to long
+OPEN_S = 600.0  # an overrun whose end was never reported is forgotten after this time
+CAREFUL_S = 10.0  # tasks are not batched for this long after an overrun
 
 WINDOW_S, WINDOW_SAMPLES, WINDOWS = 30.0, 10, 3
 
-STEP_S = 0.020  # longer, and one coroutine holds up all others of its loop
+STEP_S = 0.020  # a longer coroutine step counts as blocking the event loop
 SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100
-# In a row, and a coroutine may return to the loop; each time that it leaves again it takes twice as many
+# Consecutive quick runs after which a coroutine returns to the event loop. The number doubles with each return.
 QUICK_RUNS = 300
 
 
 def resource_of(cpu_s: float, blocked_s: float) -> Resource:
-    """By the means of a run."""
+    """Classify a handler as CPU-bound or I/O-bound from its mean CPU time and blocked time."""
     share = SHARE_CPU if cpu_s < CPU_S else SHARE_CPU_HARDLY
     waits = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
     return Resource.IO if waits else Resource.CPU
 
 
 class Classifier:
-    """`leaves_loop`: a coroutine that holds its loop up. `is_careful`: an overrun lately, so its tasks go one at a time."""
+    """Derives the label of one handler and kind from its runs.
+
+    Attributes:
+        leaves_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
+        is_careful: A run has recently overrun, so tasks are sent one at a time.
+    """
 
     def __init__(self, *, is_async: bool, now: float) -> None:
         self.statistics = Statistics()
@@ -64,22 +70,22 @@ class Classifier:
         self.is_careful = False
         self.leaves_loop = False
         self.why = "nothing measured yet"
-        self._ordinal = 0  # of runs, those that overran and are not over included
+        self._ordinal = 0  # counts measured runs and unfinished overruns
         self._overruns: deque[int] = deque(maxlen=OVERRUNS)
         self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)
         self._quick_runs, self._quick_runs_wanted = 0, QUICK_RUNS
         self._overran_at_s = 0.0
         self._overrun_count = 0
         self._calm_since_s: float | None = None
-        self._calm_marks = (0, 0)  # samples and overruns when it began
+        self._calm_marks = (0, 0)  # sample and overrun counts at the start of the calm period
         self._contrary = 0
         self._window_began_s = now
         self._window_marks = (0, 0, 0.0, 0.0)
 
-    # Events. Each answers whether anything that a lane follows from has changed.
+    # Events. Each returns whether the classification has changed.
 
     def observe(self, samples: Sequence[Sample], runs: int, now: float, cutoff_s: float) -> bool:
-        """`runs` have ended, `samples` tell of some of them."""
+        """Record `runs` finished runs, of which `samples` were measured."""
         if not samples:
             self.statistics.runs += runs
             return False
@@ -101,14 +107,14 @@ class Classifier:
         return self._judge(cutoff_s, bool(long_runs))
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
-        """A run takes longer than twice the cut-off, and is not over."""
+        """Record that an unfinished run has exceeded twice the cutoff."""
         self.statistics.start_long(running_s)
         self._ordinal += 1
         self._note_overrun(self._ordinal, now)
         return self._judge(cutoff_s, True)
 
     def tick(self, now: float, cutoff_s: float) -> bool:
-        """About once a second: what only time can tell."""
+        """Apply the time-based rules. Call this about once per second."""
         if self.is_careful and now - self._overran_at_s >= CAREFUL_S:
             self.is_careful = False
         if now - self._overran_at_s >= OPEN_S:
@@ -121,14 +127,14 @@ class Classifier:
         return before != self._verdict()
 
     def judge_again(self, cutoff_s: float) -> bool:
-        """The cut-off has moved: by the law as it stands, without hysteresis."""
+        """Reclassify without hysteresis after the cutoff has changed."""
         if not self.is_settled or self.is_long == self.is_long_under(cutoff_s):
             return False
         self._turn(not self.is_long, f"the cutoff changed: {self._p95(cutoff_s)}")
         return True
 
     def is_long_under(self, cutoff_s: float) -> bool:
-        """The absolute law: p95 above the cut-off, or as many overruns as would turn it."""
+        """Return whether the p95 exceeds the cutoff, or more than 3% of the runs exceed twice the cutoff."""
         return self.is_long_under_each([cutoff_s])[0]
 
     def is_long_under_each(self, cutoffs_s: Sequence[float]) -> tuple[bool, ...]:
@@ -137,7 +143,7 @@ class Classifier:
         tail_s = statistics.quantile_s(1 - OVERRUN_SHARE) if statistics.weight >= OVERRUNS_AMONG else 0.0
         return tuple(p95_s > cutoff_s or tail_s > 2 * cutoff_s for cutoff_s in cutoffs_s)
 
-    # Judging.
+    # Classification.
 
     def _judge(self, cutoff_s: float, long_runs: bool) -> bool:
         before = self._verdict()
@@ -179,7 +185,7 @@ class Classifier:
                 self.why = f"provisional: {what}"
 
     def _judge_overruns(self, cutoff_s: float) -> bool:
-        """To long at once, if there is cause. No need to ask for p95 as well: it cannot rise above without these."""
+        """Change the label to long if there are enough recent overruns, and return whether there are."""
         if len(self._overruns) < OVERRUNS or self._ordinal - self._overruns[0] >= OVERRUNS_AMONG:
             return False
         among = min(self._ordinal, OVERRUNS_AMONG)
@@ -187,7 +193,7 @@ class Classifier:
         return True
 
     def _turn(self, to_long: bool, why: str) -> None:
-        """What was measured before the handler changed would only blur what it is now."""
+        """Change between short and long. A change to long discards the samples from before the overruns."""
         if to_long and not self.is_long and len(self._overruns) == OVERRUNS:
             self.statistics.restart(self._ordinal - self._overruns[0] + 1 - self.statistics.open_runs)
         self.is_long = to_long
@@ -210,19 +216,19 @@ class Classifier:
         if overruns < CALM_SHARE * samples:
             self._turn(False, f"p95 <= {500 * cutoff_s:g} ms for {calm_s:.0f} s and {samples} runs")
         else:
-            self._calm_since_s = None  # look again
+            self._calm_since_s = None  # start a new calm period
 
     def _close_window(self, now: float) -> None:
         statistics = self.statistics
         samples, exact, cpu_s, blocked_s = self._window_marks
         count = statistics.samples - samples
         if count < WINDOW_SAMPLES:
-            return  # it stays open until it can tell
+            return  # the window stays open until it has enough samples
         cpu_s = (statistics.cpu_total_s - cpu_s) / count
         blocked_s = (statistics.blocked_total_s - blocked_s) / count
         seen = resource_of(cpu_s, blocked_s)
         if seen is Resource.IO and (statistics.exact_samples - exact) * 2 < count:
-            seen = self.resource  # what looks blocked may have waited for a neighbour's thread
+            seen = self.resource  # the blocked time may have been spent waiting for another thread
         self._contrary = self._contrary + 1 if seen is not self.resource else 0
         self._window_began_s = now
         self._window_marks = (
@@ -256,7 +262,7 @@ class Classifier:
             self.why = f"moved out of the event loop: it blocked the loop twice for more than {STEP_S * 1000:g} ms"
 
     def _see_quick_runs(self, samples: Sequence[Sample]) -> None:
-        """Outside of the loop steps are not measured; none took longer than its run computed."""
+        """Count quick runs outside the event loop. Steps are not measured there, so CPU time is their upper bound."""
         for sample in samples:
             self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= STEP_S else 0
         if self._quick_runs >= self._quick_runs_wanted:
@@ -269,7 +275,7 @@ class Classifier:
             self._quick_runs, self._quick_runs_wanted = 0, 2 * self._quick_runs_wanted
 
     def _p95(self, cutoff_s: float) -> str:
-        """In words: the greatest of the thresholds that it is above, or the edge it stays below."""
+        """Describe the p95 by the highest threshold that it exceeds, or else by its bucket's upper edge."""
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
         runs = round(statistics.weight)

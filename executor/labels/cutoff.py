@@ -1,9 +1,9 @@
-"""The relative law: where the line between short and long should be, from what runs here. Pure functions.
+"""Chooses the cutoff between short and long tasks from the current workload (pure).
 
-A line too low sends many tasks to the few slots for long work, one too high lets short tasks wait behind longer ones. For each line the
-delay in both lanes follows from queueing theory (Sakasegawa's formula for k servers, times Pollaczek and Khinchine's factor for runs of
-different lengths). What counts is slowdown, delay in units of a task's own time, averaged over all tasks: a second is nothing to a task of
-a minute, and much to one of a millisecond.
+A low cutoff sends many tasks to the few slots for long work, and a high one makes short tasks wait behind longer ones.
+For each candidate, the delay in both lanes is estimated with Sakasegawa's formula for k servers and the
+Pollaczek-Khinchine factor for variable run times. The goal is the lowest mean *slowdown*, which is a task's delay
+divided by its run time: one second matters little to a one-minute task, but greatly to a one-millisecond task.
 """
 
 from __future__ import annotations
@@ -16,22 +16,25 @@ from quorate.executor.capacity.reserve import LONG_LOAD_MAX, reserve
 
 CUTOFFS_S = tuple(0.025 * 2.0**step for step in range(7))  # 25 ms to 1.6 s
 CUTOFF_FIRST_S = 0.1
-GAIN_MIN = 0.1  # a move must be worth it
-SLOWDOWN_MIN = 0.05  # when tasks hardly wait there is nothing to gain
+GAIN_MIN = 0.1  # minimum relative improvement for which the cutoff moves
+SLOWDOWN_MIN = 0.05  # below this, tasks hardly wait and there is nothing to gain
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """What one (handler, kind) brings. `is_long`: under each of `CUTOFFS_S`; all alike for a declared lane."""
+    """The workload of one handler and kind.
 
-    rate_s: float  # runs a second
+    `is_long` has one entry for each of `CUTOFFS_S`. The entries are all equal if the lane is declared.
+    """
+
+    rate_s: float  # runs per second
     mean_s: float
-    square_s2: float  # mean of the square
+    square_s2: float  # mean of the squared run time
     is_long: tuple[bool, ...]
 
 
 def delay_s(loads: Sequence[Load], slots: int) -> float:
-    """How long a task waits for one of `slots`, in the mean; infinite when they cannot keep up."""
+    """Return the mean queueing delay with `slots` slots, or infinity if they cannot keep up."""
     work = sum(load.rate_s * load.mean_s for load in loads)
     if work == 0.0:
         return 0.0
@@ -44,7 +47,7 @@ def delay_s(loads: Sequence[Load], slots: int) -> float:
 
 
 def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
-    """Mean delay over own time under `CUTOFFS_S[step]`; infinite when a lane cannot keep up."""
+    """Return the mean slowdown with the cutoff `CUTOFFS_S[step]`, or infinity if a lane cannot keep up."""
     short = [load for load in loads if not load.is_long[step]]
     long = [load for load in loads if load.is_long[step]]
     short_load = sum(load.rate_s * load.mean_s for load in short)
@@ -53,7 +56,7 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
     if long_load >= LONG_LOAD_MAX * (slots - kept) and long:
         return math.inf
     total = 0.0
-    # Without long work the short has all slots, not only its reserve.
+    # Without long tasks, short tasks can use all slots and not only the reserve.
     for lane, lane_slots in ((short, kept if long else slots), (long, slots - kept)):
         waits = delay_s(lane, lane_slots)
         total += sum(load.rate_s * waits / max(load.mean_s, 1e-6) for load in lane)
@@ -62,11 +65,11 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
 
 
 def next_cutoff(loads: Sequence[Load], cutoff_s: float, slots: int) -> tuple[float, str] | None:
-    """One step towards the best line, and why; None: stay.
+    """Return the next cutoff on the way to the best one and the reason, or `None` to keep the current cutoff.
 
-    Where one of the lanes cannot keep up, no line is better than another: then there is a flood, and to call the long work short is the
-    worst that could be done. Nor is a line looked at above which nothing is long any more: the next short task would wait behind all.
-    Where tasks hardly wait there is nothing to win, and the line goes back to where it began: a newcomer is best off there.
+    The cutoff does not move while a lane is overloaded, because relabeling long tasks as short would make a flood
+    worse. Cutoffs that would make all long tasks short are excluded, because the next short task would wait behind them
+    all. When tasks hardly wait, the cutoff returns to its initial value, which is the best choice for new handlers.
     """
     step = CUTOFFS_S.index(cutoff_s)
     now = slowdown(loads, step, slots)

@@ -1,7 +1,7 @@
-"""Which (handler, kind) are learnt apart: a bounded number, however many kinds a caller makes up.
+"""A bounded table of the (handler, kind) pairs that are measured separately.
 
-Above `KINDS_MAX` of one handler a new kind takes the place of one that did not run for a while; if all are busy, it is learnt together
-with the runs that have no kind.
+Once a handler has `KINDS_MAX` kinds, a new kind replaces one that has been idle for `IDLE_S`. If none is idle, the new
+kind shares the row of the tasks that have no kind.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from dataclasses import dataclass
 from quorate.executor.labels.classifier import Classifier
 from quorate.executor.task import Form, Lane
 
-KINDS_MAX = 64  # of a handler
-ROWS_MAX = 1_000  # kinds of all handlers; a row takes up to 40 kB
+KINDS_MAX = 64  # per handler
+ROWS_MAX = 1_000  # across all handlers; a row takes up to 40 kB
 IDLE_S = 600.0
-ROOM_S = 60.0  # so often a crowded handler is looked at again
+ROOM_S = 60.0  # interval between searches for an idle row of a handler that is at its limit
 
 HandlerKind = tuple[str, str]  # handler, kind
 
 
 @dataclass(slots=True)
 class LabelRow:
-    """What is known of one (handler, kind); `shown`: the lane and form that were last said of it."""
+    """The measurements of one handler and kind. `shown` is the lane and form that were last reported for it."""
 
     classifier: Classifier
     shown: tuple[Lane, Form]
@@ -34,33 +34,33 @@ class LabelRow:
 
 
 class LabelRows:
-    """One thread changes it; `items` may be asked by any."""
+    """The rows by handler and kind. One thread modifies them, and any thread may call `items`."""
 
     def __init__(self) -> None:
         self._rows: dict[HandlerKind, LabelRow] = {}
         self._kinds: dict[str, int] = {}
-        self._crowded: dict[str, float] = {}  # handler -> when to look for room again
+        self._crowded: dict[str, float] = {}  # handler -> time of the next search for an idle row
 
     def find(self, handler: str, kind: str) -> LabelRow | None:
-        """The own row, or the one that it has to share."""
+        """Return the kind's own row or the row that it shares, if either exists."""
         row = self._rows.get((handler, kind))
         if row is None and handler in self._crowded:
             row = self._rows.get((handler, ""))
         return row
 
     def is_shared(self, handler: str, kind: str) -> bool:
-        """It has no row of its own, and there is no room for one."""
+        """Return whether the kind has no row of its own and there is no room for one."""
         return handler in self._crowded and (handler, kind) not in self._rows
 
     def own(self, handler: str, kind: str) -> LabelRow | None:
         return self._rows.get((handler, kind))
 
     def key(self, handler: str, kind: str) -> HandlerKind:
-        """Under which its runs are learnt."""
+        """Return the key of the row that records the runs of this kind."""
         return (handler, kind if (handler, kind) in self._rows else "")
 
     def make(self, handler: str, kind: str, *, is_async: bool, shown: tuple[Lane, Form], now: float) -> LabelRow:
-        """The own row, new if need be, or the one that it has to share."""
+        """Return the kind's own row, creating it if there is room. Otherwise return the shared row."""
         if kind and (handler, kind) not in self._rows and not self._has_room(handler, now):
             kind = ""
         known = self._rows.get((handler, kind))

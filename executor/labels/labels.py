@@ -1,7 +1,8 @@
-"""Which lane, which form, how many at once: the answers for each (handler, kind), and what they follow from. A pure core.
+"""Determines the lane, runner form and batch size for each handler and kind (core).
 
-A lane comes from, in this order: the handler's declaration; what was learnt here, once it is settled; what other nodes have learnt
-(`tell`); a first hint of its own; the default: cpu-short, whose clocks are exact, or io-short for coroutines.
+The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
+other nodes (`tell`), a provisional local label, or the default. The default is io-short for coroutines and otherwise
+cpu-short, where timing is exact.
 """
 
 from __future__ import annotations
@@ -17,22 +18,25 @@ from quorate.executor.labels.label_rows import HandlerKind, LabelRow, LabelRows
 from quorate.executor.labels.statistics import Statistics
 from quorate.executor.task import Form, HandlerStatistics, Label, Lane, Reason, Resource, Sample
 
-PEERS_MAX = 10_000  # labels that other nodes have learnt
+PEERS_MAX = 10_000  # labels received from other nodes
 REASONS_KEPT = 200
 
 TICK_S = 1.0
 CUTOFF_TICK_S = 30.0
-RATE_WEIGHT = 0.5  # of the newest 30 s
-LOAD_SAMPLES = 20  # fewer: no part of the relative law
+RATE_WEIGHT = 0.5  # weight of the latest 30 s
+LOAD_SAMPLES = 20  # a handler with fewer samples does not influence the cutoff
 SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}
 
-BATCH_S = 0.002  # a batch should take about so long
+BATCH_S = 0.002  # target run time of a batch
 BATCH_TASKS_MAX = 256
 AGAINST_SAMPLES = 100
 
 
 class Labels:
-    """`handlers` is the executor's own mapping of declarations. One thread; `labels`, `reasons` and `statistics` may be asked by any."""
+    """The labels of all handlers. `handlers` is the executor's live mapping of declarations.
+
+    One thread modifies this object. Any thread may call `labels`, `reasons` and `statistics`.
+    """
 
     def __init__(self, handlers: Mapping[str, Handler]) -> None:
         self._handlers = handlers
@@ -44,7 +48,7 @@ class Labels:
         self._ticked_s: float | None = None
         self._cutoff_ticked_s: float | None = None
 
-    # Questions.
+    # Queries.
 
     def lane(self, handler: str, kind: str) -> Lane:
         declared = self._handlers.get(handler)
@@ -53,14 +57,14 @@ class Labels:
         return self._learnt_lane(handler, kind, is_async=declared is not None and declared.is_async)
 
     def form(self, handler: str, kind: str, *, alone: bool = False) -> Form:
-        """`alone`: for tasks that have to have a process to themselves."""
+        """Return the type of runner for these tasks. With `alone`, each task needs a process to itself."""
         declared = self._handlers.get(handler)
         if declared is not None and declared.source.is_remote:
             return Form.THREADS
         if declared is None or declared.isolate:
             return Form.PROCESS
         is_waiting = self.lane(handler, kind).resource is Resource.IO
-        if alone:  # of a JVM for each that waits there would be too many
+        if alone:  # one JVM per blocked task would be too expensive
             return Form.IO_PROCESS if is_waiting and declared.source.kind is not Kind.JAVA else Form.PROCESS
         if declared.source.form is not None:
             return declared.source.form
@@ -72,16 +76,16 @@ class Labels:
         return Form.PROCESS if row is not None and row.classifier.leaves_loop else Form.LOOP
 
     def is_unknown(self, handler: str, kind: str) -> bool:
-        """Neither learnt here nor by other nodes: it may be anything."""
+        """Return whether there is neither a settled local label nor a label from another node."""
         row = self._rows.find(handler, kind)
         return (row is None or not row.classifier.is_settled) and (handler, kind) not in self._peers
 
     def queue_kind(self, handler: str, kind: str) -> str:
-        """Kinds that are learnt together wait together: there may be any number of them."""
+        """Return the kind under which tasks are queued. Kinds that share a row share a queue, to bound the queues."""
         return "" if self._rows.is_shared(handler, kind) else kind
 
     def mean_s(self, handler: str, kind: str) -> float | None:
-        """How long a run may take; None: it is not known."""
+        """Return the expected run time in seconds, or `None` if it is unknown."""
         row = self._rows.find(handler, kind)
         if row is not None and row.estimate_s is not None:
             return row.estimate_s
@@ -89,8 +93,11 @@ class Labels:
         return None if peer is None else peer.mean_s
 
     def batch_tasks(self, handler: str, kind: str) -> int:
-        """How many may travel together, 1 to 256: about 2 ms of work; of what is long, unknown or lately overran only one. Of what
-        wears its process out, two batches are under way at most until that is replaced."""
+        """Return the batch size, from 1 to 256 tasks, that amounts to about 2 ms of work.
+
+        Tasks that are long, unknown or have recently overrun are not batched. A batch is at most half of the handler's
+        `recycle_after`, because two batches can be in flight when the process is due for replacement.
+        """
         row = self._rows.find(handler, kind)
         if row is not None and row.classifier.is_careful:
             return 1
@@ -103,13 +110,14 @@ class Labels:
         return max(1, min(tasks_max, int(BATCH_S / max(mean_s, 1e-6))))
 
     def cutoff_s(self, resource: Resource) -> float:
-        """T: p95 of wall time up to which work is short."""
+        """Return the cutoff T: the highest p95 run time that counts as short."""
         return self._cutoffs[resource]
 
-    # Events. Each answers with the labels whose lane or form has changed. One without a kind is also that of the kinds that share its row.
+    # Events. Each returns the labels whose lane or form has changed. A label without a kind also applies to the kinds
+    # that share its row.
 
     def observe(self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float) -> list[Label]:
-        """`count` tasks have ended; `samples` tell of some of them."""
+        """Record `count` finished runs, of which `samples` were measured."""
         row = self._rows.own(handler, kind) or self._row(handler, kind, now)
         row.observed_s = now
         classifier = row.classifier
@@ -119,7 +127,7 @@ class Labels:
         return self._changes([self._rows.key(handler, kind)], now) if changed else []
 
     def overran(self, handler: str, kind: str, running_s: float, now: float) -> list[Label]:
-        """A run takes longer than twice the cut-off and is not over. Told once for each run."""
+        """Record that an unfinished run has exceeded twice the cutoff. Call this at most once per run."""
         row = self._rows.own(handler, kind) or self._row(handler, kind, now)
         row.observed_s = now
         classifier = row.classifier
@@ -128,7 +136,7 @@ class Labels:
         return self._changes([self._rows.key(handler, kind)], now) if changed else []
 
     def tick(self, now: float) -> list[Label]:
-        """As often as one likes: each second it looks for what only time tells, each 30 s where the cut-offs should be."""
+        """Apply time-based rules every second and adjust the cutoffs every 30 s. Extra calls have no effect."""
         if self._ticked_s is None or self._cutoff_ticked_s is None:
             self._ticked_s = self._cutoff_ticked_s = now
         if now - self._ticked_s < TICK_S:
@@ -147,7 +155,7 @@ class Labels:
         return self._changes(self._rows.keys(), now)
 
     def tell(self, rows: Sequence[Label]) -> list[Label]:
-        """What the other nodes have learnt, in place of all that they had learnt before."""
+        """Replace the labels that were received from other nodes."""
         peers = {(label.handler, label.kind): label for label in rows[:PEERS_MAX]}
         touched = self._peers.keys() | peers.keys()
         before = {key: (self.lane(*key), self.form(*key)) for key in touched}
@@ -163,21 +171,21 @@ class Labels:
         return changes
 
     def resize(self, resource: Resource, slots: int) -> None:
-        """How many tasks of this resource run here at once: the relative law wants to know."""
+        """Set the number of slots for a resource, which is an input for choosing its cutoff."""
         self._slots[resource] = max(2, slots)
 
     # Views.
 
     def labels(self) -> list[Label]:
-        """Of everything that was measured here."""
+        """Return the labels of all handlers and kinds that were measured locally."""
         return [self._label(*key) for key, row in self._rows.items() if row.estimate_s is not None]
 
     def reasons(self) -> Sequence[Reason]:
-        """The newest changes, oldest first."""
+        """Return the recent decisions, oldest first."""
         return self._log.reasons()
 
     def statistics(self) -> dict[str, HandlerStatistics]:
-        """By handler, all its kinds together."""
+        """Return the statistics of each handler, combined over its kinds."""
         parts: dict[str, list[Statistics]] = {}
         for (handler, _), row in self._rows.items():
             parts.setdefault(handler, []).append(row.classifier.statistics)
@@ -244,7 +252,7 @@ class Labels:
         return changes
 
     def _warn(self, key: HandlerKind, row: LabelRow, now: float) -> None:
-        """A declared lane wins, but its author should know when it is wrong."""
+        """Record a note if the measurements contradict a declared lane. The declaration still applies."""
         declared = self._handlers.get(key[0])
         if declared is None or declared.lane is None:
             return
@@ -254,7 +262,7 @@ class Labels:
             why = f"measurements suggest {learnt}: {row.classifier.why}"
             self._log.note(now, _subject(*key), f"keep the declared lane {declared.lane}", why)
 
-    # The relative law.
+    # Adjusting the cutoffs.
 
     def _count_rates(self, elapsed_s: float) -> None:
         for row in self._rows.values():

@@ -1,11 +1,11 @@
-"""What the runs of one (handler, kind) cost: decayed sums, and a histogram of wall times by powers of two. A pure core.
+"""Run statistics of one handler and kind: decaying sums, and a histogram of wall times by powers of two (core).
 
-What is old fades by half in 60 s, but never faster than by half in 200 runs. So a handler that runs once an hour is not forgotten, and one
-that runs a thousand times a second is judged by its last minutes. Instead of shrinking all that is old with every run, a new run weighs
-more than the one before it (`_gain`); only ratios are ever asked for. Time and runs that have not yet faded anything are kept (`_idle`), or
-runs that come in bursts would seem to come slowly; only a little is kept, or the first run after a pause would wipe out all before it.
+The half-life is 60 s or 200 runs, whichever is longer, so a handler that runs once an hour is not forgotten. Instead of
+shrinking the old data, each new run gets a larger weight (`_gain`), which works because only ratios are read. Time and
+runs that have not yet caused decay carry over (`_idle_time`, `_idle_runs`), or bursts would decay too slowly. The
+carry-over is capped, or the first runs after a pause would erase the history.
 
-Runs that are known to take long and have not ended yet count with the time they have run so far, until their end says more.
+An unfinished run that has overrun counts with the time that it had reached, until its actual run time is known.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from quorate.executor.task import Sample
 HALF_LIFE_S = 60.0
 HALF_LIFE_RUNS = 200
 IDLE_HALF_LIVES = 0.1
-EDGE_S = 0.025  # every cut-off is this times a power of two, so each threshold is an edge
+EDGE_S = 0.025  # every cutoff is this times a power of two, so each threshold is a bucket edge
 BUCKETS = 32
 _ZERO = 14  # the bucket that ends at EDGE_S: the first ends at 1.5 us, the last begins at 27 min
 EDGES_S = tuple(EDGE_S * 2.0 ** (number - _ZERO) for number in range(BUCKETS))
 
 RECENT_RUNS = 100
-FEW_RUNS = 20  # below: too few for a mean
+FEW_RUNS = 20  # with fewer runs, the mean is unreliable
 RUNNING_MAX = 64
 _GAIN_MAX = 1e12
 
 
 def bucket(wall_s: float) -> int:
-    """The first bucket whose edge is not below `wall_s`; longer ones than the last edge are in the last."""
+    """Return the first bucket whose upper edge is at least `wall_s`, or the last bucket if there is none."""
     if wall_s <= EDGES_S[0]:
         return 0
     mantissa, exponent = math.frexp(wall_s / EDGE_S)
@@ -39,7 +39,7 @@ def bucket(wall_s: float) -> int:
 
 
 class Statistics:
-    """`runs`: tasks that ended since the start, `samples`: the measured ones among them."""
+    """Decaying run statistics. `runs` counts all finished runs, and `samples` counts the measured ones."""
 
     def __init__(self) -> None:
         self.runs = 0
@@ -49,7 +49,7 @@ class Statistics:
         self.cpu_total_s = 0.0
         self.blocked_total_s = 0.0
         self._recent: deque[Sample] = deque(maxlen=RECENT_RUNS)
-        self._running: deque[float] = deque(maxlen=RUNNING_MAX)  # seconds so far, of runs that take long
+        self._running: deque[float] = deque(maxlen=RUNNING_MAX)  # elapsed seconds of unfinished overruns
         self._last_s = 0.0
         self._idle_time = self._idle_runs = 0.0  # in half-lives
         self._clear()
@@ -126,22 +126,22 @@ class Statistics:
         self._histogram = [weight * shrink for weight in self._histogram]
 
     def start_long(self, running_s: float) -> None:
-        """A run that takes long so far. When too many are open, the oldest is no longer counted."""
+        """Record an unfinished overrun. Beyond `RUNNING_MAX`, the oldest one is dropped."""
         self._running.append(running_s)
 
     def end_long(self, wall_s: float) -> bool:
-        """A run that ended after `wall_s` may be one of those: then it no longer counts twice."""
+        """Remove the unfinished overrun that best matches a run of `wall_s`, and return whether there was one."""
         fitting = [running_s for running_s in self._running if running_s <= wall_s]
         if fitting:
             self._running.remove(max(fitting))
         return bool(fitting)
 
     def forget_open(self) -> None:
-        """Those that never said how they ended: killed, or with a runner that died."""
+        """Drop all unfinished overruns. A run that was killed or lost its runner never reports its end."""
         self._running.clear()
 
     def restart(self, count: int) -> None:
-        """Only the last `count` samples are still true: the handler has changed."""
+        """Discard all but the last `count` samples, because the handler's behavior has changed."""
         kept = list(self._recent)[-count:] if count > 0 else []
         self._recent.clear()
         self._recent.extend(kept)
@@ -158,22 +158,22 @@ class Statistics:
 
     @property
     def shortest_open_s(self) -> float:
-        """Of the runs that take long and are not over; infinite when there is none."""
+        """The shortest elapsed time of any unfinished overrun, or infinity if there is none."""
         return min(self._running, default=math.inf)
 
     @property
     def weight(self) -> float:
-        """How many runs the numbers stand for, old ones counted by what is left of them."""
+        """The effective number of runs after decay, including unfinished overruns."""
         return self._weight / self._gain + len(self._running)
 
     @property
     def mean_s(self) -> float:
-        """Of wall time, as it is measured; 0.0 when nothing is. See `estimate_s`."""
+        """The mean wall time, or 0.0 if nothing has been measured. See also `estimate_s`."""
         return (self._wall / self._gain + sum(self._running)) / max(self.weight, 1.0)
 
     @property
     def square_s2(self) -> float:
-        """Mean of the square of wall time."""
+        """The mean of the squared wall time."""
         return self._square / max(self._weight, self._gain)
 
     @property
@@ -194,12 +194,12 @@ class Statistics:
 
     @property
     def memory_bytes(self) -> float:
-        """Growth in a run; below zero when it gives back more than it takes."""
+        """The mean memory growth per run, which is negative if runs release memory."""
         return self._memory / max(self._weight, self._gain)
 
     @property
     def estimate_s(self) -> float | None:
-        """How long the next run may take: the mean; of few runs the third quartile, as one long one among them says more."""
+        """The expected run time: the mean or, with few runs, the more cautious third quartile."""
         count = len(self._recent) + len(self._running)
         if count >= FEW_RUNS:
             return self.mean_s
@@ -209,7 +209,7 @@ class Statistics:
         return walls[math.ceil(0.75 * count) - 1]
 
     def quantile_s(self, share: float) -> float:
-        """The edge below which that share of the runs stays; 0.0 when nothing is measured."""
+        """Return the upper edge of the bucket that contains the quantile, or 0.0 if nothing has been measured."""
         histogram, total = self._histogram, self._weight
         if self._running:
             histogram = histogram[:]
@@ -224,5 +224,5 @@ class Statistics:
         return 0.0
 
     def share_above(self, edge_s: float) -> float:
-        """Of the ended runs, those longer than `edge_s`, which is an edge."""
+        """Return the fraction of finished runs that took longer than `edge_s`, which must be a bucket edge."""
         return sum(self._histogram[bucket(edge_s) + 1 :]) / max(self._weight, self._gain)
