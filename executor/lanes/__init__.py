@@ -1,1 +1,1 @@
-"""What waits: the queues of each lane and of each handler."""
+"""The executor's task queues, by lane and by handler."""

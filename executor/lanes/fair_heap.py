@@ -1,10 +1,10 @@
-"""Waiting queues by handler: only the first queue of each competes with those of others.
+"""A two-level heap of queues, in which only each handler's first queue competes with other handlers.
 
-Between handlers the seconds that they were served decide, which change with every batch. All queues of a handler share them; were each in
-one heap, a handler with a hundred kinds of tasks would have a hundred keys to correct after each batch.
+Handlers are ordered by served seconds, which change with every batch and are shared by all queues of a handler. With a
+single heap, a handler with a hundred kinds would need a hundred keys updated after each batch.
 
-Keys may be old. A key that is not the queue's newest is passed over when it comes to the top, and served seconds are corrected there: they
-only grow, so the key surfaces early and not late.
+Keys are updated lazily when they reach the top: a superseded key is skipped, and outdated served seconds are corrected.
+Served seconds normally grow, so an outdated key surfaces early rather than late.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from heapq import heapify, heappop, heappush, heapreplace
 
 from quorate.executor.lanes.handler_queue import HandlerQueue
 
-QueueKey = tuple[int, float, float, int, HandlerQueue]  # level now, served seconds, queued at, stamp, queue
-OwnKey = tuple[int, float, int, HandlerQueue]  # the same among the queues of one handler
+QueueKey = tuple[int, float, float, int, HandlerQueue]  # current level, served seconds, queued at, stamp, queue
+OwnKey = tuple[int, float, int, HandlerQueue]  # the same without served seconds, for the queues of one handler
 
 
 class FairHeap:
-    """`served_s`: of each handler that has a queue here."""
+    """Orders queues fairly. `served_s` must contain every handler that has a queue in the heap."""
 
     def __init__(self, served_s: Mapping[str, float]) -> None:
         self._served_s = served_s
-        self._firsts: list[QueueKey] = []  # each handler's first queue, and older keys
+        self._firsts: list[QueueKey] = []  # each handler's first queue, plus stale keys
         self._own: dict[str, list[OwnKey]] = {}
 
     def push(self, level: int, queued_s: float, stamp: int, queue: HandlerQueue) -> None:
@@ -35,7 +35,7 @@ class FairHeap:
             heappush(self._firsts, (level, self._served_s[queue.handler], queued_s, stamp, queue))
 
     def best(self, may: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
-        """`may` leaves out queues."""
+        """Return the key of the next queue, skipping any queue that `may` rejects."""
         heap = self._firsts
         while heap:
             key = heap[0]
@@ -54,7 +54,7 @@ class FairHeap:
         return None
 
     def remove(self, queue: HandlerQueue) -> None:
-        """Its keys must not come true again by a stamp of another lane."""
+        """Remove all keys of a queue, so that a stamp from another lane cannot make them valid again."""
         own = [key for key in self._own.get(queue.handler, ()) if key[3] is not queue]
         heapify(own)
         self._own[queue.handler] = own
@@ -63,7 +63,7 @@ class FairHeap:
         self._promote(queue.handler)
 
     def refresh(self, level_of: Callable[[HandlerQueue], int]) -> None:
-        """Brings all keys up to date."""
+        """Rebuild the heaps with current levels and served seconds."""
         keys = [(level_of(key[4]), *key[1:]) for key in self._keys()]
         self._own.clear()
         self._firsts.clear()
@@ -71,7 +71,7 @@ class FairHeap:
             self.push(level, queued_s, stamp, queue)
 
     def _promote(self, handler: str) -> None:
-        """The first queue of this handler competes."""
+        """Push the handler's first queue onto the top-level heap."""
         own = self._own.get(handler)
         while own and own[0][2] != own[0][3].stamp:
             heappop(own)
@@ -82,7 +82,7 @@ class FairHeap:
             self._own.pop(handler, None)
 
     def _keys(self) -> Iterator[QueueKey]:
-        """Of all queues, true as of now but for their age."""
+        """Yield the key of every queue, with current served seconds but possibly an outdated level."""
         for handler, own in self._own.items():
             for level, queued_s, stamp, queue in own:
                 if stamp == queue.stamp:

@@ -1,7 +1,7 @@
-"""What waits of one handler and kind: four levels, each oldest first, and a level that sinks with age.
+"""The queued tasks of one handler and kind: a FIFO for each of the four priority levels, with aging.
 
-Tasks are kept as they came, in chunks of one moment: taking a batch is a slice, so the cost is per batch and not per task. Only the heads
-of the four levels are ever compared, because within a level the oldest is in front.
+Tasks are stored in chunks that arrived together, so taking a batch is a slice and has no cost per task. Only the heads
+of the four levels are compared, because each level has its oldest task in front.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from operator import itemgetter
 
 from quorate.executor.task import Form, Lane, Level, Task
 
-BATCH_BYTES_MAX = 1_000_000  # of arguments: a frame stays far below its limit, a runner's buffer small
-CHUNK_TASKS_MAX = 4_096  # taking from a chunk leaves a hole in front of it: bounds what that holds on to
-SAME_MOMENT_S = 0.001  # tasks offered one by one share a chunk, so their age is right to this
+BATCH_BYTES_MAX = 1_000_000  # argument bytes per batch; keeps frames and runner buffers small
+CHUNK_TASKS_MAX = 4_096  # bounds the memory that a chunk retains for tasks that were already taken
+SAME_MOMENT_S = 0.001  # tasks that are offered within this interval share a chunk and its timestamp
 
 UNLIMITED = 1 << 30
 
@@ -24,7 +24,7 @@ _ARGUMENTS = itemgetter(Task._fields.index("arguments"))
 
 @dataclass(slots=True, eq=False)
 class Chunk:
-    """Tasks queued at one moment; those before `at` are taken."""
+    """Tasks that were queued at the same time. Those before index `at` have been taken."""
 
     tasks: list[Task]
     queued_s: float
@@ -33,10 +33,14 @@ class Chunk:
 
 @dataclass(slots=True, eq=False)
 class HandlerQueue:
-    """`form`: of the runners that take it. `alone`: for tasks that run in a process of their own, whatever the handler's form. The lane
-    queue keeps `stamp` and the flags.
+    """The queue of one handler and kind. Its `LaneQueue` maintains `stamp` and the flags.
 
-    `running` counts its tasks in threads and event loops, `limit` is the measured bound of that; `batches` counts what is in any runner.
+    Attributes:
+        alone: Each task needs a process to itself, regardless of the handler's usual form.
+        form: The type of runner that takes the tasks.
+        running: Number of its tasks in I/O processes, threads and event loops.
+        limit: The adaptive concurrency limit for `running`.
+        batches: Number of its batches in runners of any form.
     """
 
     handler: str
@@ -65,7 +69,7 @@ class HandlerQueue:
         chunks.append(Chunk(tasks, now))
 
     def put_back(self, tasks: list[Task], level: int, queued_s: float) -> None:
-        """Where they came from: behind what is older, before what came at the same moment."""
+        """Requeue tasks behind older chunks and ahead of chunks that were queued at the same time."""
         chunks = self.levels[level]
         self.queued += len(tasks)
         at = 0
@@ -74,7 +78,7 @@ class HandlerQueue:
         chunks.insert(at, Chunk(tasks, queued_s))
 
     def head(self, now: float, age_s: float) -> tuple[int, float, int]:
-        """(level now, since when it waits, its own level) of the task that goes first. There must be one."""
+        """Return `(aged level, queued at, original level)` for the next task. The queue must not be empty."""
         best: tuple[int, float, int] | None = None
         for level, chunks in enumerate(self.levels):
             if chunks:
@@ -87,12 +91,15 @@ class HandlerQueue:
 
     @property
     def stored_s(self) -> float:
-        """The earliest of what waits, 0 if it is not known."""
+        """The earliest `Task.stored_s` among the heads of the levels, or 0 if it is unknown."""
         heads = (chunks[0].tasks[chunks[0].at].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
 
     def take(self, level: int, tasks_max: int) -> tuple[list[Task], float]:
-        """Up to so many of this level, oldest first, and since when the oldest waits; bounded in bytes too."""
+        """Take the oldest tasks of a level, up to `tasks_max` and `BATCH_BYTES_MAX`.
+
+        Return them and the time at which the first was queued.
+        """
         chunks = self.levels[level]
         first = chunks[0]
         queued_s = first.queued_s
@@ -118,7 +125,7 @@ class HandlerQueue:
         return batch
 
     def withdraw(self, unwanted: Callable[[Task], bool]) -> list[Task]:
-        """Takes these out."""
+        """Remove and return the tasks that match `unwanted`."""
         found: list[Task] = []
         for chunks in self.levels:
             for chunk in tuple(chunks):
@@ -134,7 +141,7 @@ class HandlerQueue:
         return found
 
     def clear(self) -> list[tuple[float, Task]]:
-        """Takes out everything: (queued at, task)."""
+        """Remove all tasks, and return them as `(queued at, task)` pairs."""
         found = [
             (chunk.queued_s, task) for chunks in self.levels for chunk in chunks for task in chunk.tasks[chunk.at :]
         ]
@@ -145,7 +152,7 @@ class HandlerQueue:
 
 
 def _within(batch: list[Task], bytes_max: int) -> int:
-    """How many of the first tasks fit; at least one."""
+    """Return how many leading tasks fit in `bytes_max`, but at least one."""
     total_bytes = 0
     for count, task in enumerate(batch):
         total_bytes += len(task.arguments) + len(task.metadata)

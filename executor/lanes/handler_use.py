@@ -1,9 +1,10 @@
-"""How much of one handler runs on this node, and how much may: the operator's limit, the declared one, the measured one.
+"""Tracks one handler's running tasks against its concurrency and rate limits.
 
-In processes one place counts once, however many brief tasks wait their turn in it: only one of them runs. In threads and event loops
-each task counts. The measured limit guards a foreign server and so does not hold for what runs alone in a process.
+A batch in a `Form.PROCESS` runner counts once, because its tasks run one at a time. In other runners, each task counts.
+The operator's limit and the declared limit always apply. The adaptive limit protects remote services, and does not
+apply to `Form.PROCESS`.
 
-A rate is kept by a bucket: each start takes one out, `rate` a second come in, and it holds what comes in a tenth of a second, one at least.
+The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one.
 """
 
 from __future__ import annotations
@@ -18,7 +19,13 @@ BURST_S = 0.1
 
 @dataclass(slots=True, eq=False)
 class HandlerUse:
-    """`limit`: by the operator or declared. `rate`: starts a second, None: any number. `holds`: a queue of it is blocked."""
+    """The limits and current usage of one handler.
+
+    Attributes:
+        limit: The lower of the operator's and the declared concurrency limit.
+        holds: At least one of its queues is blocked.
+        rate: Task starts per second, or `None` without a rate limit.
+    """
 
     name: str
     limit: int = UNLIMITED
@@ -26,13 +33,13 @@ class HandlerUse:
     is_paused: bool = False
     holds: bool = False
     rate: float | None = None
-    starts: float = 1.0  # that the bucket holds
+    starts: float = 1.0  # tokens in the bucket
     filled_s: float = 0.0
-    # In the order they came: a run must be repeatable.
+    # A list rather than a set, to keep scheduling deterministic.
     queues: list[HandlerQueue] = field(default_factory=list)
 
     def free(self, queue: HandlerQueue) -> int:
-        """How many more of this queue may start now."""
+        """Return how many more tasks of this queue may start now."""
         if self.is_paused or (self.rate is not None and self.starts < 1):
             return 0
         if queue.form is Form.PROCESS:
@@ -45,7 +52,7 @@ class HandlerUse:
         return self.rate is not None and self.rate > 0 and self.starts < max(1.0, self.rate * BURST_S)
 
     def fill(self, now: float) -> None:
-        """Of one with a rate. Often."""
+        """Add the tokens that have accrued since the last call."""
         if self.rate is not None:
             most = max(1.0, self.rate * BURST_S)
             self.starts = min(most, self.starts + self.rate * (now - self.filled_s)) if self.filled_s else most
@@ -62,7 +69,7 @@ class HandlerUse:
             queue.running += tasks
 
     def ended(self, queue: HandlerQueue, form: Form, tasks: int, *, is_whole: bool) -> None:
-        """`is_whole`: with these the batch is over."""
+        """Record that tasks have ended. `is_whole` means that they were the last of their batch."""
         queue.batches -= is_whole
         if form is not Form.PROCESS:
             self.running -= tasks

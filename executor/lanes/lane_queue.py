@@ -1,10 +1,11 @@
-"""What waits in one lane: many handlers, and which of them is next.
+"""Chooses the next handler queue within one lane.
 
-Lowest level first, aged as it is; between handlers of one level, the one that had the fewest seconds of work served here (start-time fair
-queueing): a handler with a million tasks delays another by its share only. A handler that wakes up starts at the clock of the lane, so an
-idle hour is no credit. Handlers of which little is known wait in a heap of their own, because they may use fewer slots.
+The lowest level after aging goes first. Within a level, the handler with the fewest served seconds goes first
+(start-time fair queueing), so a handler with a million tasks delays others only by its share. A handler that becomes
+active starts at the lane's virtual clock, so idle time earns no credit.
 
-The order is kept in two heaps (`fair_heap.py`) whose keys may be old: ages are brought up to date by `refresh`.
+Unknown handlers have a separate heap (`fair_heap.py`), because they may use fewer slots. Aging takes effect in the
+heaps when `refresh` is called.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.task import Lane, Task
 
 AGE_S_MIN = 1.0
-AGE_MEDIANS = 10.0  # a task rises a level each time it has waited ten times as long as half of the lane does
+AGE_MEDIANS = 10.0  # a task rises one level each time it has waited this multiple of the lane's median wait
 WAITS_KEPT = 101
 
 
 class LaneQueue:
-    """`queued` counts tasks, `blocked` those of them whose handler is at a limit or paused."""
+    """The queues of one lane. `queued` counts all tasks, and `blocked` those whose handler is paused or at a limit."""
 
     def __init__(self, lane: Lane) -> None:
         self.lane = lane
@@ -33,7 +34,7 @@ class LaneQueue:
         self.taken_s = 0.0
         self._served_s: dict[str, float] = {}
         self._known, self._unknown = FairHeap(self._served_s), FairHeap(self._served_s)
-        self._active: dict[str, int] = {}  # handler -> queues of it that hold tasks
+        self._active: dict[str, int] = {}  # handler -> number of its non-empty queues
         self._clock_s = 0.0
         self._stamp = 0
         self._waits: deque[float] = deque(maxlen=WAITS_KEPT)
@@ -43,9 +44,8 @@ class LaneQueue:
         return self.queued - self.blocked
 
     def add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
-        """New tasks."""
         was = queue.queued
-        # Behind others of its level it changes nothing of the order.
+        # Tasks behind others of the same level do not change the queue's key.
         is_new_head = not queue.levels[level]
         queue.add(tasks, level, now)
         self._grown(queue, was)
@@ -53,31 +53,31 @@ class LaneQueue:
             self._place(queue, now)
 
     def put_back(self, queue: HandlerQueue, tasks: list[Task], level: int, queued_s: float, now: float) -> None:
-        """Tasks that were taken and never began."""
+        """Requeue tasks that were taken but never started."""
         was = queue.queued
         queue.put_back(tasks, level, queued_s)
         self._grown(queue, was)
         self._place(queue, now)
 
     def enter(self, queue: HandlerQueue, now: float) -> None:
-        """A whole queue comes from another lane."""
+        """Add a whole queue that has moved from another lane."""
         if queue.queued:
             self._grown(queue, 0)
             self._place(queue, now)
 
     def leave(self, queue: HandlerQueue) -> None:
-        """A whole queue goes to another lane, or is about to be emptied."""
+        """Remove a whole queue that is moving to another lane or is about to be cleared."""
         queue.stamp = 0
         for heap in (self._known, self._unknown):
             heap.remove(queue)
         self._shrunk(queue, queue.queued, is_empty=True)
 
     def best(self, *, unknown: bool, may: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
-        """The key that is next among the known or the unknown; `may` leaves out queues."""
+        """Return the next key among the known or the unknown queues, skipping any queue that `may` rejects."""
         return (self._unknown if unknown else self._known).best(may)
 
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
-        """A batch of this queue, and since when its oldest task waits."""
+        """Take a batch from the queue. Return it and the time at which its oldest task was queued."""
         level = queue.head(now, self.age_s)[2]
         tasks, queued_s = queue.take(level, tasks_max)
         self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
@@ -91,7 +91,7 @@ class LaneQueue:
         return tasks, queued_s
 
     def charge(self, handler: str, work_s: float) -> None:
-        """Seconds of work given to a handler; negative when less was used than charged before."""
+        """Add to a handler's served seconds. A negative value corrects an earlier overestimate."""
         served_s = self._served_s.get(handler)
         if served_s is not None:
             self._served_s[handler] = max(0.0, served_s + work_s)
@@ -104,7 +104,7 @@ class LaneQueue:
         return tasks
 
     def block(self, queue: HandlerQueue) -> None:
-        """Its handler may not start anything now."""
+        """Set a queue aside while its handler may not start tasks."""
         if not queue.is_blocked:
             queue.is_blocked = True
             queue.stamp = 0
@@ -119,13 +119,13 @@ class LaneQueue:
                 self._place(queue, now)
 
     def known(self, queue: HandlerQueue, *, is_unknown: bool, now: float) -> None:
-        """What is known of it has changed."""
+        """Move a queue between the known and the unknown heap."""
         if queue.is_unknown != is_unknown:
             queue.is_unknown = is_unknown
             self._place(queue, now)
 
     def refresh(self, now: float) -> None:
-        """Ages, median wait, order: all up to date. Forgets handlers that wait for nothing and are owed nothing."""
+        """Update the median wait, the aging and the order. Forget idle handlers that are not ahead of the clock."""
         if self._waits:
             self.median_wait_s = sorted(self._waits)[len(self._waits) // 2]
             self.age_s = max(AGE_S_MIN, AGE_MEDIANS * self.median_wait_s)
