@@ -1,1 +1,1 @@
-"""Runners of one source and one form: how many there are, and what they have to do."""
+"""Pools of runners, one per source and form: their sizes and their workloads."""

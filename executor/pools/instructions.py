@@ -1,6 +1,6 @@
-"""What the scheduler wants done. The owner thread does it in this order and decides nothing.
+"""Instructions from the scheduler, which the owner thread carries out in order.
 
-Runners are numbers chosen here; tasks in a runner are numbered too, ascending in the order sent.
+The scheduler assigns numbers to runners, and ascending numbers to tasks as it sends them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.executor.task import Form, Status, Task
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """A new runner. `source`: what it loads."""
+    """Start a runner that loads `source`."""
 
     runner: int
     source: Source
@@ -23,7 +23,7 @@ class Start:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Send:
-    """A batch for a runner that is ready: `tasks` have the numbers `first`, `first` + 1 and so on."""
+    """Send a batch to a ready runner. The tasks are numbered consecutively from `first`."""
 
     runner: int
     first: int
@@ -32,7 +32,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recall:
-    """Take back those of these that have not begun; `returned` tells which."""
+    """Take back those of the tasks that have not started. `Scheduler.returned` later receives their numbers."""
 
     runner: int
     numbers: list[int]
@@ -40,7 +40,7 @@ class Recall:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kill:
-    """End the process at once. `number`: the task to blame, with this status; None: none is to blame."""
+    """Kill the process immediately. `number` is the responsible task, if any, which ends with `status`."""
 
     runner: int
     number: int | None
@@ -50,14 +50,14 @@ class Kill:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drain:
-    """Let it finish what it has and end; nothing more will be sent to it."""
+    """Let the runner finish its tasks and exit. It receives no further tasks."""
 
     runner: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resize:
-    """From now on so many tasks at once."""
+    """Change the number of tasks that the runner runs concurrently."""
 
     runner: int
     slots: int
@@ -65,7 +65,7 @@ class Resize:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Renice:
-    """To nice 10: it runs, or is about to run, long work. There is no way back."""
+    """Lower the runner to nice 10, because it runs long tasks. This cannot be undone."""
 
     runner: int
 

@@ -1,14 +1,14 @@
-"""All runners of one source and one form: how many places there are, what occupies them, and which runner is next.
+"""The runners of one source and form: their slots, what occupies them, and which runner is used next.
 
-    slots (W)    places that are always there        reserve (R)   of these, kept free of long work
-    spares       places added while more long work runs than W - R: tasks that turned out long. So R is whole again at once, and each
-                 spare goes when its cause does, because the count follows from what runs and is not booked apart
-    lent         places of tasks that wait for other tasks: those run meanwhile
+- `slots` (W) is the base number of slots, of which `reserve` (R) are kept free of long tasks.
+- `spares` are added while more than W - R long tasks run, which happens when short tasks turn out to be long. They
+restore the reserve immediately. Their number is derived from the running tasks, so a spare ends with its cause.
+- `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
 
-Processes have one place each; their number of runners exceeds the number of places by one, which is the warm spare.
+A `Form.PROCESS` pool has one runner per slot, plus one that is kept warm.
 
-Each source has W and R of its own, so that its short work finds a place whatever the others do. Long work in processes is counted over all
-sources, as it is what keeps the cores busy; only one long task each source may have in any case, so that none waits for another for ever.
+Each source has its own W and R, so other sources cannot block its short tasks. Long tasks in processes compete for
+cores, so their limit applies to all sources together. Each source may always run one long task, so that none starves.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from quorate.executor.lanes.lane_queue import LaneQueue
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Lane
 
-SPARES_MIN = 4  # so many places may be added even on a small machine: they mostly wait
-LENT_MAX = 64  # each is a process more
-UNKNOWN_SHARE = 10  # of what little is known of, one place in ten at most within the reserve
-MEMORY_FOR_MORE = 0.6  # of the node's limit: above, no processes are added for tasks that only wait
-AHEAD_PLACES = 2  # a place may have one brief batch running and one behind it
+SPARES_MIN = 4  # lowest cap on spare slots, even on a small machine, because they are mostly idle
+LENT_MAX = 64  # each lent slot can cost a process
+UNKNOWN_SHARE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
+MEMORY_FOR_MORE = 0.6  # above this fraction of the memory limit, no I/O processes are added
+AHEAD_PLACES = 2  # a slot may have one brief batch running and one queued behind it
 
 
 @dataclass(slots=True)
@@ -44,10 +44,15 @@ class OutsideBacklog:
 
 
 class Pool:
-    """`busy`, `running_long`, `running_unknown` count occupied places, not tasks.
+    """A pool of runners. `busy`, `running_long` and `running_unknown` count occupied slots, not tasks.
 
-    `is_wanted`: it has a runner at least. `is_used`: it has tasks, or had some lately; else one runner is enough. `is_warm`: it is whole
-    before there are any. `is_leaving`: it only finishes what it has. `others`: the pools that long work is counted over, with this one.
+    Attributes:
+        each: Slots per runner.
+        is_wanted: The pool should have at least one runner.
+        is_used: The pool has or recently had tasks. Otherwise one runner is enough.
+        is_warm: All runners are started before any task arrives.
+        is_leaving: The pool is only finishing its current tasks.
+        others: The pools that share the limit on long tasks, including this one.
     """
 
     def __init__(
@@ -60,7 +65,6 @@ class Pool:
         is_warm: bool = True,
         pressure: Pressure | None = None,
     ) -> None:
-        """`each`: places in one runner; processes take one, so there `slots` is set apart."""
         self.form = form
         self.source = source
         self.each = each
@@ -91,30 +95,30 @@ class Pool:
         self.surplus_since_s: float | None = None
 
     def inherit(self, former: Pool) -> None:
-        """It will have the work of this one, of an older version."""
+        """Copy the size and state of the pool that this one replaces in a new version of the source."""
         self.is_warm, self.is_wanted, self.is_used = former.is_warm, former.is_wanted, former.is_used
         self.each, self.processes, self.slots = former.each, former.processes, former.slots
 
     @property
     def spares(self) -> int:
-        """Places added now."""
+        """The current number of spare slots."""
         if self._pressure.is_short_of_memory:
             return 0
         return min(max(0, self.running_long - (self.slots - self.reserve)), self.spares_max)
 
     @property
     def may_add_processes(self) -> bool:
-        """There is memory for more of them."""
+        """Whether there is enough memory for more processes."""
         return self._pressure.memory_share < MEMORY_FOR_MORE
 
     @property
     def free(self) -> int:
-        """Places that may still be occupied, if a runner has one."""
+        """The number of slots that may still be occupied, provided that a runner is ready for them."""
         return self.slots + self.spares + self.lent - self.busy
 
     @property
     def long_slots(self) -> int:
-        """How many long tasks may run at once."""
+        """The maximum number of long tasks that may run concurrently."""
         squeezed = self._pressure.squeezed if self.form is Form.PROCESS else 0
         return max(1, self.slots - self.reserve - squeezed)
 
@@ -124,22 +128,25 @@ class Pool:
         return sum(pool.running_long for pool in self.others) < self.long_slots
 
     def may_start_unknown(self) -> bool:
-        """Outside of the reserve, as what is unknown may be long."""
+        """Return whether an unknown task can start outside the reserve. Such a task may turn out to be long."""
         return self.running_long + self.running_unknown < self.long_slots
 
     def may_probe(self) -> bool:
-        """Within the reserve too, a few: else what is unknown would wait for long work to end."""
+        """Return whether an unknown task may start in the reserve. A few may, so as not to wait for long tasks."""
         probes = self.running_unknown - max(0, self.long_slots - self.running_long)
         return probes < max(1, self.slots // UNKNOWN_SHARE)
 
     def has_place(self) -> bool:
-        for runner in self.runners.values():  # noqa: SIM110 a loop: any() with a generator takes three times as long
+        for runner in self.runners.values():  # noqa: SIM110 any() with a generator takes three times as long
             if runner.state is RunnerState.READY and len(runner.batches) < runner.slots:
                 return True
         return False
 
     def place(self, *, is_long: bool) -> RunnerLoad | None:
-        """A ready runner with a free place. Long work goes where long work was, short work where it was not: niceness has no way back."""
+        """Return a ready runner with a free slot.
+
+        Long tasks prefer reniced runners and short tasks avoid them, because renicing cannot be undone.
+        """
         best: RunnerLoad | None = None
         best_key = (False, 0)
         for runner in self.runners.values():
@@ -152,7 +159,7 @@ class Pool:
         return best
 
     def place_ahead(self) -> RunnerLoad | None:
-        """A ready runner with brief batches only that has room for one more behind them."""
+        """Return the least loaded ready runner that has only brief batches and room to queue another."""
         best: RunnerLoad | None = None
         for runner in self.runners.values():
             if runner.state is RunnerState.READY and runner.not_brief == 0:
@@ -176,14 +183,14 @@ class Pool:
         self._count(batch, -1)
 
     def turn_long(self, batch: Batch) -> None:
-        """It was taken for short and is not."""
+        """Reclassify a running batch as long."""
         self._count(batch, -1)
         batch.is_unknown = False
         batch.is_long = True
         self._count(batch, 1)
 
     def lend(self, batch: Batch, *, waits: bool) -> bool:
-        """While its task waits for others, another one may run in its place. False: nothing has changed."""
+        """Lend out or reclaim the slot of a task that waits for other tasks. Return whether anything changed."""
         if batch.is_lent == waits or (waits and self.lent >= LENT_MAX):
             return False
         self._count(batch, -1)
@@ -211,13 +218,13 @@ class Pool:
 
     @property
     def has_queued(self) -> bool:
-        for queue in self.lanes.values():  # noqa: SIM110 as above; asked in each turn
+        for queue in self.lanes.values():  # noqa: SIM110 faster than any(), and called in every turn
             if queue.queued:
                 return True
         return False
 
     def check_invariants(self) -> None:
-        """For tests: the counters are what they count."""
+        """Assert that the counters match the runners' batches. Used by tests."""
         batches = [batch for runner in self.runners.values() for batch in runner.batches]
         assert self.busy == sum(runner.busy for runner in self.runners.values()), "busy"
         working = [batch for batch in batches if not batch.is_lent]

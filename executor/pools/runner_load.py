@@ -1,7 +1,7 @@
-"""What a runner holds: batches of tasks, numbered in the order sent.
+"""The scheduler's record of the batches in each runner.
 
-A batch counts as one occupied place, however many tasks it has: they are brief, and go one after the other (PROCESS) or in no time.
-Numbers that end in order, as they mostly do, cost a slice and not a search.
+A batch occupies one slot however many tasks it has, because only brief tasks are batched. Tasks usually end in the
+order in which they were sent, and are then removed with a slice rather than a search.
 """
 
 from __future__ import annotations
@@ -20,13 +20,16 @@ class RunnerState(StrEnum):
     STARTING = "starting"
     READY = "ready"
     DRAINING = "draining"
-    DOOMED = "doomed"  # told to be killed
+    DOOMED = "doomed"  # a `Kill` has been issued
 
 
 @dataclass(slots=True, eq=False)
 class Batch:
-    """Tasks of one handler and kind sent together, numbered from `first` on. A task that has ended is None. `left` counts the others.
-    `form`, `lane`: as they were when it was sent; the queue may move to another."""
+    """Tasks of one handler and kind that were sent together, numbered from `first`.
+
+    A task that has ended is replaced by `None`, and `left` counts the others. `form` and `lane` keep the values from
+    the time of sending, because the queue may move.
+    """
 
     first: int
     tasks: list[Task | None]
@@ -38,8 +41,8 @@ class Batch:
     is_unknown: bool
     is_brief: bool
     is_recalled: bool = False
-    is_lent: bool = False  # its task waits for others
-    task_load: int = SLOT  # of each of its tasks while they count as short
+    is_lent: bool = False  # its task is waiting for other tasks
+    task_load: int = SLOT  # load per task while the batch counts as short
     load: int = 0  # its share of `Backlog.loads`
     pool_load: int = 0  # the same for its pool
     began_s: float = field(init=False)
@@ -52,7 +55,7 @@ class Batch:
         self.form, self.lane = self.queue.form, self.queue.lane
 
     def forget(self) -> None:
-        """Nothing of it is open, whatever else is wrong."""
+        """Mark all tasks as ended, for use after an internal error."""
         self.tasks = [None] * len(self.tasks)
 
     def open_numbers(self) -> list[int]:
@@ -61,17 +64,21 @@ class Batch:
 
 @dataclass(slots=True, eq=False)
 class RunnerLoad:
-    """What one runner has to do, as the scheduler sees it. `slots`: places for batches that run; as many again may be ahead, if all are
-    brief. `done`: how many tasks it did of handlers that wear their runner out."""
+    """The scheduler's view of one runner.
+
+    Attributes:
+        slots: Number of batches that can run concurrently. If all are brief, as many again may be queued behind them.
+        done: Number of finished tasks for each handler that sets `recycle_after`.
+    """
 
     number: int
     form: Form
     slots: int
     started_s: float
     state: RunnerState = RunnerState.STARTING
-    is_long: bool = False  # it is niced, which has no way back
+    is_long: bool = False  # the runner has been reniced, which cannot be undone
     batches: list[Batch] = field(default_factory=list)
-    firsts: list[int] = field(default_factory=list)  # of each batch, to find one by a number
+    firsts: list[int] = field(default_factory=list)  # each batch's first task number, for binary search
     not_brief: int = 0
     last_ended: Batch | None = None
     rss_bytes: int = 0
@@ -99,20 +106,20 @@ class RunnerLoad:
             self.not_brief -= 1
 
     def slow(self, batch: Batch) -> None:
-        """It takes longer than was thought: nothing may be sent behind it."""
+        """Mark a batch as slower than expected, so that nothing more is sent behind it."""
         if batch.is_brief:
             batch.is_brief = False
             self.not_brief += 1
 
     def tasks(self) -> Iterator[tuple[int, Task]]:
-        """Number and task of all that is open, ascending."""
+        """Yield `(number, task)` for all unfinished tasks, in ascending order."""
         for batch in self.batches:
             for number, task in enumerate(batch.tasks, batch.first):
                 if task is not None:
                     yield number, task
 
     def find(self, number: int) -> Batch | None:
-        """The batch with this number, if that number is open."""
+        """Return the batch that contains this task number, or `None` if there is no such unfinished task."""
         at = bisect_right(self.firsts, number) - 1
         if at < 0:
             return None
@@ -121,8 +128,11 @@ class RunnerLoad:
         return batch if offset < len(batch.tasks) and batch.tasks[offset] is not None else None
 
     def close(self, numbers: Sequence[int]) -> list[tuple[Batch | None, list[Task | None], bool]]:
-        """Takes these numbers out: runs of tasks in the order of `numbers`, each with its batch, and whether the batch is over with it.
-        (None, [None], False) for an unknown one. Threads end in any order, so that a batch may come in several runs."""
+        """Remove tasks, and return them as `(batch, tasks, is_batch_over)` groups in the order of `numbers`.
+
+        An unknown number yields `(None, [None], False)`. Threads finish in any order, so a batch may appear in several
+        groups.
+        """
         runs: list[tuple[Batch | None, list[Task | None], bool]] = []
         at, count = 0, len(numbers)
         while at < count:

@@ -1,11 +1,12 @@
-"""How many places there should be for tasks that wait. Every 500 ms, with a reason for each change.
+"""Sizes the pools for I/O-bound tasks every 500 ms, with a reason for each change.
 
-Handlers that may share a process have threads, of which the number in a process changes. All others have processes of their own, and the
-number of these does; each costs memory, so there are fewer.
+A thread pool changes its number of threads per process. An I/O process pool changes its number of processes, which is
+capped lower because each costs memory.
 
-First guess (Goetz): 0.75 x (1 + blocked / cpu), so that one core, which is all that a GIL lets a process have, is three quarters used.
-More, by a tenth, while tasks wait though all threads are busy and the core is not; one more when nothing could be taken for half a second;
-fewer, one each 5 s, when more than half idle for 30 s. Another process when the core of the first is used up for 30 s.
+The first estimate is Goetz's formula, 0.75 x (1 + blocked / cpu) per core. The GIL limits each process to one core. A
+pool grows by a tenth while tasks wait, all slots are busy and the core is not saturated, or by one if no task could
+start for half a second. It shrinks every 5 s once more than half of it has been idle for 30 s. A pool of threads or
+event loops gets another process when its processes have saturated their cores for 30 s.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from quorate.executor.task import Form, Lane, Sample
 THREADS_MIN = 4
 THREADS_MAX = 256
 IO_PROCESSES_MAX = 64
-SLOTS_MAX = 1_024  # rows in a runner's table of slots
+SLOTS_MAX = 1_024  # rows in a runner's slot table
 GOETZ_SHARE = 0.75
-GOETZ_TASKS = 20  # fewer say nothing ..
-# .. unless they took so long together: of calls of a second the first eight tell.
+GOETZ_TASKS = 20  # minimum number of tasks for an estimate
+# Fewer tasks suffice if their total run time is long enough.
 GOETZ_LONG_TASKS, GOETZ_WORK_S = 4, 2.0
 WAIT_S_MIN = 0.05
 STARVED_S = 0.5
@@ -34,19 +35,19 @@ SHRINK_EVERY_S = 5.0
 CORE_SHARE_MAX = 0.9
 CORE_SHARE_LOW = 0.3
 CORE_S = 30.0
-FULL_SHARE = 0.75  # a pool that is fed from outside always has some slots between two tasks
-WINDOW_KEEP = 0.95  # of sums, each half second: a half-life of 7 s
+FULL_SHARE = 0.75  # a pool with an outside backlog counts as full here, because some slots are always between tasks
+WINDOW_KEEP = 0.95  # decay factor of the sums per tick, for a half-life of 7 s
 
 
 class Sizing:
-    """Of one pool of threads or event loops. `tick` answers with (decision, why) of each change."""
+    """Sizes one pool of I/O processes, threads or event loops. `tick` returns `(decision, reason)` for each change."""
 
     def __init__(self, pool: Pool, *, cores: int) -> None:
         self._pool = pool
         self._cores = cores
-        self.total_max: int | None = None  # the operator's
+        self.total_max: int | None = None  # the operator's limit
         self._usual_max = {Form.THREADS: THREADS_MAX, Form.IO_PROCESS: IO_PROCESSES_MAX}.get(pool.form, pool.each)
-        self._one_by_one = pool.form is Form.IO_PROCESS  # each place is a process
+        self._one_by_one = pool.form is Form.IO_PROCESS  # each slot is a process
         self.probe_s = 0.0
         self._tasks = 0.0
         self._cpu_s = 0.0
@@ -69,19 +70,19 @@ class Sizing:
 
     @property
     def each_max(self) -> int:
-        """Places in one process at most; or processes, where each has one."""
+        """The maximum number of slots per process or, for I/O processes, the maximum number of processes."""
         if self.total_max is None:
             return self._usual_max
         return min(SLOTS_MAX, max(1, self.total_max if self._one_by_one else self.total_max // self._pool.processes))
 
     @property
     def _width(self) -> int:
-        """What changes with the work that waits."""
+        """The value that is being adapted: the number of I/O processes, or of slots per process."""
         return self._pool.processes if self._one_by_one else self._pool.each
 
     @property
     def goetz(self) -> int | None:
-        """Threads for a process, or processes, from what the tasks did lately; None: too few of them."""
+        """The width that Goetz's formula gives for the recent tasks, or `None` if there were too few."""
         is_enough = self._cpu_s + self._blocked_s >= GOETZ_WORK_S
         if self._tasks < (GOETZ_LONG_TASKS if is_enough else GOETZ_TASKS):
             return None
@@ -105,7 +106,7 @@ class Sizing:
         return changes
 
     def bound(self) -> None:
-        """Keeps to the operator's bound."""
+        """Clamp the pool's size to its limit, and update its slot count."""
         pool = self._pool
         if self._one_by_one:
             pool.processes = min(pool.processes, self.each_max)
@@ -114,7 +115,7 @@ class Sizing:
         pool.slots = pool.each * pool.processes
 
     def fit(self) -> list[Instruction]:
-        """What the runners are to be told; the places of spares are with the first."""
+        """Resize the runners and return the instructions for that. Spare and lent slots go to the first runner."""
         told: list[Instruction] = []
         if self._one_by_one:
             return told

@@ -1,9 +1,11 @@
-"""Which runners to start and which to end, so that places have processes behind them.
+"""Decides which runners to start and drain, so that each pool has the processes that it needs.
 
-Processes: one for each place and spare, and one more that is warm. A niced one cannot become quick again: when fewer quick ones are left
-than the reserve and a warm one, an idle niced one is exchanged, one each 5 s. What is too many for a while ends, niced ones first.
-Processes for what waits, threads and event loops: as many as the pool wants, from the first handler of that form on. A source without tasks
-keeps one runner.
+A `Form.PROCESS` pool has one runner per slot, including spares, plus one that is kept warm. Renicing cannot be undone,
+so if too few runners have normal priority to cover the reserve and the warm one, an idle reniced runner is replaced
+every 5 s. Surplus runners exit after a delay, reniced ones first.
+
+Other pools start when a handler first needs their form, and get the size that `sizing.py` chooses. A source without
+tasks keeps one runner.
 """
 
 from __future__ import annotations
@@ -16,21 +18,21 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerLoad, RunnerState
 from quorate.executor.task import Form
 
-BACK_OFF_S = (0.1, 10.0)  # after deaths before hello, doubled each time
+BACK_OFF_S = (0.1, 10.0)  # initial and maximum restart delay after a failed start; it doubles each time
 SHED_EVERY_S = 1.0
 EXCHANGE_EVERY_S = 5.0
-STARTS_AT_ONCE = 4  # of processes for tasks that wait: each imports its handlers, which costs others their cores
-SURPLUS_S = 10.0  # so long a process more than needed stays: starting one costs 10 ms of a core
+STARTS_AT_ONCE = 4  # concurrent starts of I/O processes; their imports take CPU time from running tasks
+SURPLUS_S = 10.0  # how long a surplus process is kept, because starting one costs 10 ms of CPU time
 
 
 class Staffing:
-    """`next_number` numbers runners. Ends and their reasons go into the log; starts follow from them."""
+    """Issues `Start` and `Drain` instructions. Drains are logged with their reasons."""
 
     def __init__(self, next_number: Callable[[], int], log: DecisionLog, out: list[Instruction]) -> None:
         self._next_number, self._log, self._out = next_number, log, out
 
     def staff(self, pool: Pool, now: float) -> None:
-        """Starts what is missing."""
+        """Start the pool's missing runners."""
         if not pool.is_wanted or pool.is_leaving or now < pool.start_at_s or pool.source.is_remote:
             return
         alive = pool.alive()
@@ -49,7 +51,7 @@ class Staffing:
             self._out.append(start)
 
     def _exchange(self, pool: Pool, alive: list[RunnerLoad], now: float) -> bool:
-        """Ends a niced runner that is idle, when too few quick ones are left: now and then, because a start costs an import."""
+        """Drain an idle reniced runner if too few have normal priority. This is rate-limited, as starts are costly."""
         niced = [runner for runner in _idle(alive) if runner.is_long]
         quick = sum(not runner.is_long for runner in alive)
         if quick > pool.reserve or not niced or now < pool.exchange_at_s:
@@ -61,7 +63,7 @@ class Staffing:
         return True
 
     def shed(self, pool: Pool, now: float) -> None:
-        """Ends one idle runner when there has been one too many for a while."""
+        """Drain one idle runner if the pool has had a surplus for `SURPLUS_S`."""
         alive, wanted = pool.alive(), self._wanted(pool)
         if len(alive) <= wanted or pool.source.is_remote:
             pool.surplus_since_s = None
@@ -81,7 +83,7 @@ class Staffing:
             self._out.append(Drain(runner=runner.number))
 
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool) -> float | None:
-        """Forgets the runner; how long the next start has to wait, if it has to."""
+        """Remove a runner. If it exited `early`, return the delay before the pool's next start."""
         del pool.runners[runner.number]
         if not early:
             return None
@@ -92,9 +94,9 @@ class Staffing:
 
     @staticmethod
     def _wanted(pool: Pool) -> int:
-        """At most W and the most spares and a warm one, whatever turns out long."""
+        """Return the number of runners that the pool should have."""
         if not pool.is_used:
-            return 1  # it told what its source has, and is there for the first task
+            return 1  # one runner reports the source's handlers and is ready for the first task
         match pool.form:
             case Form.PROCESS:
                 return pool.slots + pool.spares + pool.lent + 1

@@ -1,4 +1,4 @@
-"""What is done to the pools as time goes by: reserve, size, staff, recycling, limits. Each decision is noted with its reason."""
+"""Maintains the pools: their reserves, sizes, runners, recycling and limits. Decisions are logged with reasons."""
 
 from __future__ import annotations
 
@@ -21,18 +21,20 @@ from quorate.executor.pools.sizing import Sizing
 from quorate.executor.pools.staffing import Staffing
 from quorate.executor.task import Form, Limits, Resource, Sample, Status
 
-PLACES_EACH = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # in one process, at first
+PLACES_EACH = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial slots per runner
 IO_PROCESSES_FIRST = 4
-HELLO_S_MAX = 300.0  # for imports and start hooks, which may load a large model; what takes longer is stuck
-RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # of the first runner of a source that grows
-ABANDONED_MAX = 8  # threads of a process that were given up and still run
-JITTER = 0.1  # of task counts, so that runners are not replaced all at once
+HELLO_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
+RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
+ABANDONED_MAX = 8  # a process with this many abandoned threads still running is replaced
+JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN = 0.618033988749895
 
 
 class Upkeep:
-    """Owns the pools: one of each form for each source. `workers`: how many long tasks may run in processes at once, unless the operator
-    says otherwise."""
+    """Owns the pools, one per source and form.
+
+    `workers` is the number of long tasks that may run concurrently in processes, unless `Limits.workers` overrides it.
+    """
 
     def __init__(
         self,
@@ -56,13 +58,13 @@ class Upkeep:
         self._sizings: dict[Pool, Sizing] = {}
         self._processes: list[Pool] = []
         self._limiters: dict[HandlerQueue, Limiter] = {}
-        self._growth_bytes: dict[Source, int] = {}  # after which a runner is exchanged
+        self._growth_bytes: dict[Source, int] = {}  # memory growth at which a runner is replaced
         self._handlers_seen = -1
 
     # Events.
 
     def add(self, source: Source, *, is_warm: bool) -> None:
-        """A source comes; one runner of it will tell what it has. `is_warm`: places for its tasks are made ready before there are any."""
+        """Create the pools of a source. With `is_warm`, all their runners start before any task arrives."""
         if source.is_remote:
             pool = Pool(Form.THREADS, each=0, cores=self._cores, source=source, pressure=self.pressure)
             pool.reserve = 0
@@ -84,7 +86,7 @@ class Upkeep:
         self.tune(self._limits)
 
     def drop(self, source: Source, now: float) -> None:
-        """A source goes, when its runners have."""
+        """Drain a source's runners. Each of its pools is removed once the pool's last runner has exited."""
         for pool in [pool for pool in self.pools.values() if pool.source == source]:
             pool.is_leaving = True
             for runner in pool.runners.values():
@@ -93,7 +95,7 @@ class Upkeep:
 
     def _forget(self, pool: Pool) -> None:
         if pool.is_leaving and not pool.runners:
-            if self.pools.get((pool.source, pool.form)) is pool:  # it may have come back meanwhile
+            if self.pools.get((pool.source, pool.form)) is pool:  # the source may have been added again
                 del self.pools[pool.source, pool.form]
             self._sizings.pop(pool, None)
             self._growth_bytes.pop(pool.source, None)
@@ -101,11 +103,11 @@ class Upkeep:
                 self._processes.remove(pool)
 
     def tune(self, limits: Limits) -> None:
-        """The operator's bounds."""
+        """Apply the operator's limits."""
         self._limits = limits
         workers = self._workers if limits.workers is None else max(1, limits.workers)
         for process in self._processes:
-            process.slots = workers + 1  # the reserved place comes on top of those for long work
+            process.slots = workers + 1  # the reserved slot is in addition to those for long tasks
         for pool, sizing in self._sizings.items():
             sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
             sizing.bound()
@@ -117,7 +119,7 @@ class Upkeep:
     def measured(
         self, pool: Pool, queue: HandlerQueue, samples: Sequence[Sample], count: int, timed_out: int, now: float
     ) -> bool:
-        """Of tasks in threads or event loops. True when the limit of their queue has changed."""
+        """Record runs in an I/O pool, and return whether their queue's adaptive concurrency limit has changed."""
         sizing = self._sizings.get(pool)
         if sizing is None:
             return False
@@ -150,14 +152,14 @@ class Upkeep:
         allowed_bytes = self._growth_bytes.get(pool.source, RSS_GROWTH_BYTES_MAX)
         if grown_bytes > allowed_bytes and runner.is_alive:
             self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now)
-            # It may be a leak, or a model that the first task has loaded, which the next runner will load again.
+            # The growth may be a leak, or a model that the first task loaded and that the next runner will load again.
             if pool.may_add_processes:
                 self._growth_bytes[pool.source] = 2 * grown_bytes
         if abandoned >= ABANDONED_MAX:
             self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
 
     def did(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
-        """Tasks of a handler ended in a runner: it may be worn out."""
+        """Count a runner's finished tasks, and drain it when it reaches the handler's `recycle_after`."""
         declared = self._handlers.get(handler)
         if declared is None or declared.recycle_after is None:
             return
@@ -170,7 +172,7 @@ class Upkeep:
         self._staffing.drain(runner, why, now)
 
     def arrived(self, pool: Pool, runner: RunnerLoad) -> None:
-        """A remote one."""
+        """Add a remote runner to its pool."""
         pool.runners[runner.number] = runner
         pool.slots += runner.slots
 
@@ -193,10 +195,10 @@ class Upkeep:
         for decision, why in self.pressure.gauges(memory_share, cpu_pressure, long_slots, now):
             self._log.note(now, "node", decision, why)
 
-    # Time.
+    # Periodic work.
 
     def see_handlers(self) -> None:
-        """Threads and event loops of a warm source are started when a handler needs them, not for nothing."""
+        """Activate those pools of a warm source that its handlers need."""
         if len(self._handlers) != self._handlers_seen:
             self._handlers_seen = len(self._handlers)
             for name, handler in list(self._handlers.items()):
@@ -205,7 +207,7 @@ class Upkeep:
                     pool.is_wanted = pool.is_used = True
 
     def tick(self, now: float) -> None:
-        """Each half second."""
+        """Update reserves and sizes, drain surplus runners and kill stuck starts. Called every half second."""
         self.see_handlers()
         for pool in self.pools.values():
             if pool.arrivals.turn(now):
@@ -226,7 +228,7 @@ class Upkeep:
         self._tell_labels()
 
     def staff(self, now: float) -> None:
-        """Runners for the places there should be."""
+        """Start and resize runners to match each pool's slots."""
         for pool in self.pools.values():
             self._staffing.staff(pool, now)
             sizing = self._sizings.get(pool)
@@ -235,11 +237,11 @@ class Upkeep:
 
     @property
     def start_s(self) -> float:
-        """When a start that had to wait is due; infinite if none is."""
+        """The time at which the next delayed runner start is due, or infinity if there is none."""
         return min((pool.start_at_s for pool in self.pools.values() if pool.early_deaths), default=math.inf)
 
     def forget(self, queues: Sequence[HandlerQueue]) -> None:
-        """Limits of all queues but these."""
+        """Drop the adaptive limiters of all queues except `queues`."""
         if len(self._limiters) > len(queues):
             kept = set(queues)
             self._limiters = {queue: limiter for queue, limiter in self._limiters.items() if queue in kept}
@@ -248,7 +250,8 @@ class Upkeep:
         before = pool.reserve
         pool.reserve = reserve(slots=pool.slots, short=pool.arrivals.short, long=pool.arrivals.long)
         if pool.source.is_remote and (pool.slots < 2 or not pool.arrivals.short):
-            # Nothing comes on top there: a worker with two places wants two long tasks to run.
+            # A remote worker gets no extra slot for the reserve, so one with two slots should be able to run two long
+            # tasks.
             pool.reserve = 0
         if pool.reserve != before:
             self._log.note(
@@ -260,6 +263,6 @@ class Upkeep:
             )
 
     def _tell_labels(self) -> None:
-        """The relative law counts in places."""
+        """Pass the slot counts to the labels, which use them to choose the cutoffs."""
         self._labels.resize(Resource.CPU, max((pool.slots for pool in self._processes), default=1))
         self._labels.resize(Resource.IO, sum(pool.slots for pool in self._sizings if pool.is_used))
