@@ -1,1 +1,1 @@
-"""The node's side of what runs tasks: worker processes, and what they have in common with remote workers."""
+"""The node's side of worker processes, and the interface that they share with remote workers."""

@@ -1,4 +1,4 @@
-"""One end of a socket that carries frames, and never waits: what the socket does not take now is kept (shell)."""
+"""A non-blocking, buffered socket that carries frames (shell)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,12 @@ from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message, enc
 
 
 class Channel:
-    """`is_open` turns False for good when the other end is gone or sends what is no frame; then all is dropped. `unsent`: what the
-    socket did not take yet."""
+    """One end of a connection.
+
+    Attributes:
+        is_open: Becomes permanently false when the peer disconnects or sends an invalid frame.
+        unsent: Bytes that the socket has not accepted yet.
+    """
 
     def __init__(self, end: socket.socket) -> None:
         self.socket = end
@@ -21,21 +25,21 @@ class Channel:
         end.setblocking(False)
 
     def put(self, message: Sequence[object]) -> None:
-        """Keeps one frame until `flush`: each system call lets go of the interpreter, so one for many. The caller bounds what is kept."""
+        """Buffer a frame until `flush`, because every system call releases the GIL. The caller bounds the buffer."""
         self.unsent += encode_frame(message)
 
     def flush(self) -> None:
-        """Writes what the socket takes now."""
+        """Write as much as the socket accepts without blocking."""
         try:
             while self.unsent:
                 del self.unsent[: self.socket.send(self.unsent)]
         except BlockingIOError:
             return
         except OSError:
-            self.unsent.clear()  # the end shows itself in `receive`, after all that was written before it
+            self.unsent.clear()  # `receive` detects the disconnect, after reading the peer's remaining data
 
     def receive(self) -> list[Message]:
-        """What is complete now. One call reads one buffer at most, so that no runner keeps the others waiting."""
+        """Return the messages that are complete after one read. Reading only once keeps other runners from starving."""
         try:
             data = self.socket.recv(RECEIVE_BYTES)
         except BlockingIOError:
@@ -52,7 +56,10 @@ class Channel:
             return []
 
     def receive_all(self) -> list[Message]:
-        """All that was written before the end of a process that is gone. A copy of it may hold the other end open: so not until EOF."""
+        """Read the remaining messages of a process that has exited.
+
+        This does not wait for EOF, because a forked child of that process may hold the socket open.
+        """
         messages: list[Message] = []
         while self.is_open:
             try:

@@ -1,6 +1,6 @@
-"""The node's side of the fork server: starts it, asks it for worker processes, and is told of their starts and ends (shell).
+"""Starts the fork server, requests worker processes from it, and receives their starts and exits (shell).
 
-Used by the owner thread only. Nothing here waits, but `close`, for `CLOSE_S` at most.
+Used by the owner thread only. Only `close` blocks: for up to `CLOSE_S`, and as long again if it must kill the server.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from dataclasses import dataclass
 from quorate.executor.errors import FrameError
 from quorate.executor.ipc.descriptors import receive, send
 
-CLOSE_S = 3.0  # it gives its children one second
+CLOSE_S = 3.0  # the fork server gives its children one second to exit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forked:
-    """The runner is a process now; the receiver closes `pidfd`. -1: it was lost, as this process had no descriptor free for it."""
+    """A runner has been forked. The receiver must close `pidfd`, which is -1 if no descriptor was free for it."""
 
     number: int
     pid: int
@@ -36,20 +36,20 @@ class NotForked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExitCode:
-    """`code`: of its exit, or minus the number of the signal."""
+    """A runner has exited. `code` is its exit status, or the negated signal number."""
 
     number: int
     code: int
 
 
 class ForkServerClient:
-    """One fork server. It is started at once; requests may be made before it is ready."""
+    """Starts one fork server. Requests may be sent before the server is ready."""
 
     def __init__(self) -> None:
         self.socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.socket.setblocking(False)
-        # Runners find modules where the node does, and nowhere before (-P); "" stands for the working directory. Programs that handlers
-        # start get the path that the node was given.
+        # Runners use exactly the node's module search path (hence -P), in which "" means the working directory.
+        # Programs that handlers start get the node's original PYTHONPATH.
         path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
         given = os.environ.get("PYTHONPATH")
         try:
@@ -77,15 +77,18 @@ class ForkServerClient:
         return self._process.pid
 
     def ask(self, request: Sequence[object], fds: Sequence[int]) -> None:
-        """Raises OSError when the fork server takes nothing now, or is dead."""
+        """Send a request. Raises `OSError` if the socket is full or the fork server is dead."""
         send(self.socket, request, fds)
 
     def last_will(self, argv: Sequence[str]) -> None:
-        """The command that it becomes when this process has ended and no runner is left; none if empty. Raises as `ask` does."""
+        """Set the command that the fork server executes once this process and all runners have exited.
+
+        An empty `argv` clears it. Raises the same errors as `ask`.
+        """
         send(self.socket, ["will", list(argv), os.getpid()])
 
     def receive(self) -> tuple[list[Forked | NotForked | ExitCode], bool]:
-        """What it has sent since, and whether it is still there."""
+        """Return the pending messages, and whether the fork server is still alive."""
         news: list[Forked | NotForked | ExitCode] = []
         while True:
             try:
@@ -103,11 +106,11 @@ class ForkServerClient:
                     news.append(ExitCode(number=number, code=code))
 
     def close(self) -> None:
-        """The fork server ends, and kills runners that have not ended by then. As this process goes on, there is no last will."""
+        """Clear the last will and stop the fork server, which kills any remaining runners."""
         try:
             self.last_will(())
         except (OSError, FrameError):
-            self._process.kill()  # runners read the end of their own sockets
+            self._process.kill()  # runners exit when their own sockets close
         self.socket.close()
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(CLOSE_S)

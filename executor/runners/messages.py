@@ -1,6 +1,7 @@
-"""Messages of runners, as values. Only what makes sense gets through, so an error that it causes later is no fault of the runner.
+"""Parses and validates the messages of runners.
 
-Handlers run in the process that speaks, and can write into its sockets: nothing of a message is taken on trust.
+Handlers run in the sending process and can write to its sockets, so no part of a message is trusted. Any error that a
+validated message causes later is a bug in the executor.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.task import Sample, Status
 
 ResultRow = Sequence[Any]  # number, status, result, error, traceback, sample, output, fault
-SampleRow = Sequence[Any]  # number and the fields of a sample
+SampleRow = Sequence[Any]  # task number, followed by the fields of a `Sample`
 
 _ROW_FIELDS = 8
 _SAMPLE_FIELDS = len(Sample._fields)
@@ -33,7 +34,7 @@ _STATUSES = frozenset(
         Status.RETURNED,
         Status.EXPIRED,
         Status.UNKNOWN_HANDLER,
-        Status.DIED,  # of a remote worker: in a process of its own
+        Status.DIED,  # reported by a remote worker whose own child process died
         Status.LOST,
     )
 )
@@ -41,21 +42,21 @@ _STATUSES = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerReady:
-    """It is ready, and declares these."""
+    """The runner is ready and declares these handlers."""
 
     handlers: tuple[Handler, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerFailed:
-    """It cannot serve."""
+    """The runner cannot run tasks, for example because its handlers failed to load."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksDone:
-    """These returned None and printed nothing; samples of some of them."""
+    """These tasks returned `None` and printed nothing. `samples` covers some of them."""
 
     numbers: list[int]
     samples: list[SampleRow]
@@ -68,28 +69,32 @@ class TasksEnded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksAbandoned:
-    """It is known how these ended, but their code still runs."""
+    """These tasks have an outcome, but their code is still running."""
 
     rows: list[ResultRow]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbandonedStopped:
-    """The code of these that were given up has ended after all."""
+    """The code of these abandoned tasks has now stopped."""
 
     numbers: list[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksRecalled:
-    """These never began, and never will."""
+    """These tasks have not started, and the runner has dropped them."""
 
     numbers: list[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heartbeat:
-    """`stuck`: number of the task that holds its event loop, or 0. `abandoned`: how many were given up and still run."""
+    """A runner's periodic status.
+
+    `stuck` is the number of the task that blocks its event loop, or 0. `abandoned` counts abandoned tasks that are
+    still running.
+    """
 
     rss_bytes: int
     probe_s: float
@@ -99,7 +104,7 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskProgress:
-    """How far the task of this number is, as it says itself."""
+    """A progress report from a running task."""
 
     number: int
     done: float
@@ -109,7 +114,7 @@ class TaskProgress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskWaits:
-    """The task of this number waits for other tasks, or goes on."""
+    """A task has started or stopped waiting for other tasks."""
 
     number: int
     waits: bool
@@ -130,7 +135,7 @@ RunnerMessage = (
 
 
 def parse_message(message: Message) -> RunnerMessage:
-    """Raises FrameError for what no runner of this version says."""
+    """Validate a message and return it as a value. Raises `FrameError` if it is invalid in this protocol version."""
     match message:
         case ["done", list(numbers), list(samples)] if _are_numbers(numbers) and (
             not samples or _are_samples_of(samples, set(numbers))
@@ -168,7 +173,7 @@ def _hello(protocol: int, declared: list[Any]) -> WorkerReady:
 
 def _are_numbers(values: list[Any]) -> bool:
     try:
-        array("q", values)  # a quarter of the price of looking at each type
+        array("q", values)  # four times faster than checking each type
     except (TypeError, OverflowError):
         return False
     return True

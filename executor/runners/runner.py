@@ -1,4 +1,4 @@
-"""What a runner is to the owner thread: a process of this machine, or a remote worker (shell)."""
+"""The owner thread's interface to a runner (shell)."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from quorate.executor.task import Form, Status, Task
 
 
 class Runner(ABC):
-    """What the owner thread asks of any runner, a process of this machine or a remote worker. None of it waits."""
+    """A local worker process or a remote worker. No method blocks."""
 
     form: Form
-    pid = 0  # of a process that was forked
-    channels: Sequence[Channel] = ()  # sockets that are to be read and written for it
+    pid = 0  # set once a local process has been forked
+    channels: Sequence[Channel] = ()  # the sockets that the supervisor reads and writes
 
     def __init__(self, number: int, name: str, source: Source, slots: int) -> None:
         self.number = number
-        self.name = name  # for people
+        self.name = name  # used in logs and error messages
         self.source = source
         self.slots = slots
-        self.is_ready = False  # it may be sent tasks
-        self.draining_s: float | None = None  # since when it only finishes what it has
-        self.refusal: str | None = None  # why it cannot serve
+        self.is_ready = False  # tasks may be sent to it
+        self.draining_s: float | None = None  # when it started to drain
+        self.refusal: str | None = None  # why it failed to start
         self.rss_bytes = 0
-        self.loaded: set[str] = set()  # submitted functions that it was told of
-        self.killed: KillReason | None = None  # the first reason counts
-        self.code: int | None = None  # of its exit
-        self.closed_s: float | None = None  # since when one of its sockets is known to be closed
-        self.gone_s: float | None = None  # since when it is known to have ended
+        self.loaded: set[str] = set()  # submitted functions that it has been sent
+        self.killed: KillReason | None = None  # the first reason is kept
+        self.code: int | None = None  # exit code
+        self.closed_s: float | None = None  # when one of its sockets was found closed
+        self.gone_s: float | None = None  # when its exit was detected
 
     @property
     @abstractmethod
@@ -42,50 +42,50 @@ class Runner(ABC):
 
     @abstractmethod
     def send(self, first: int, tasks: Sequence[Task]) -> None:
-        """One batch, numbered from `first` on."""
+        """Send a batch of tasks, numbered from `first`."""
 
     @abstractmethod
     def cancel(self, number: int) -> None: ...
     @abstractmethod
     def recall(self, numbers: Sequence[int]) -> None:
-        """Those that have not begun come back."""
+        """Ask the runner to return those of the tasks that have not started."""
 
     @abstractmethod
     def drain(self, now: float) -> None:
-        """It finishes what it has received, and leaves. Nothing may be sent to it any more."""
+        """Ask the runner to finish its tasks and exit. No more tasks may be sent to it."""
 
     @abstractmethod
     def hold(self, lease: int, until_s: float) -> None:
-        """It may run what needs this lease until then."""
+        """Allow tasks with this lease to run until `until_s`."""
 
     @abstractmethod
     def kill(self, why: KillReason) -> None: ...
     @abstractmethod
     def end(self) -> None:
-        """Ends it without a reason: what runs in it is to blame."""
+        """Kill the runner without a `KillReason`, so that its running tasks count as having died."""
 
     @abstractmethod
     def running(self) -> list[tuple[int, float]]:
-        """Number and start (monotonic seconds) of each task that runs in it now."""
+        """Return the number and monotonic start time of each running task."""
 
     @abstractmethod
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
-        """After its end, and after all that it wrote was read: a verdict for each number."""
+        """Return a status for each unanswered task. Call this after the runner's exit, once all messages are read."""
 
     @abstractmethod
     def close(self) -> None:
-        """Frees all that it holds here."""
+        """Release the runner's resources in this process."""
 
-    # A remote worker decides these for itself (so they are not abstract).
+    # These methods do nothing by default, because they do not apply to remote workers.
 
     def load(self, functions: Sequence[tuple[str, str, str | None]]) -> None:  # noqa: B027
-        """Name, module and file of submitted functions that a later batch needs."""
+        """Send the name, module and file of submitted functions that a later batch needs."""
 
     def note_death(self, task: Task, *, is_timed_out: bool, why: str) -> None:  # noqa: B027
-        """Of another process, with this task in it: for its `@on_failure`."""
+        """Report that another process died while running this task, so that this runner calls `@on_failure` hooks."""
 
     def resize(self, slots: int) -> None:  # noqa: B027
-        """So many tasks at once from now on."""
+        """Change the number of tasks that run concurrently."""
 
     def renice(self) -> None:  # noqa: B027
-        """It becomes long; there is no way back without privilege."""
+        """Lower the runner's CPU priority for long tasks. Undoing this would require privileges."""

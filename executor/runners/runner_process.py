@@ -1,7 +1,8 @@
-"""The node's side of one worker process: its sockets, its slot table, its pidfd (shell).
+"""The node's handle for one worker process: its sockets, slot table and pidfd (shell).
 
-Used by the owner thread only; nothing here waits. Only the pidfd tells its end: a handler may close a socket, or hold it open in a copy of
-the process that it forked. Until the fork server has told its pid, the process can be ended only by closing its sockets.
+Used by the owner thread only, and never blocks. Only the pidfd reliably signals the exit, because a handler may close a
+socket or keep it open in a forked child. Until the fork server reports the pid, closing the sockets is the only way to
+end the process.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ from quorate.executor.runners.verdicts import LEASE_OUTLIVED, KillReason, verdic
 from quorate.executor.task import Form, LogForm, Status, Task
 
 LONG_NICE = 10
-CONTROL_BYTES_MAX = 262_144  # unsent; a process that reads nothing of this is stuck
+CONTROL_BYTES_MAX = 262_144  # a process with more unsent control bytes than this is considered stuck
 
 
 class RunnerProcess(Runner):
-    """`pid` 0: not forked yet."""
+    """A local worker process. `pid` is 0 until it has been forked."""
 
     def __init__(self, number: int, form: Form, slots: int, source: Source, log: LogForm | None = None) -> None:
         super().__init__(number, "the worker process 0", source, slots)
@@ -49,15 +50,15 @@ class RunnerProcess(Runner):
         self._theirs = [theirs for _, theirs in pairs]
 
     def ask_for_fork(self, server: ForkServerClient) -> None:
-        """Raises OSError. May be asked again, of another fork server, while `pid` is 0."""
+        """Request the fork, or raise `OSError`. While `pid` is 0, this may be repeated with another fork server."""
         request = fork_request(self.number, self.form, self.slots, self.source, self._log)
         server.ask(request, [*(end.fileno() for end in self._theirs), self._slots_fd])
 
     def forked(self, news: Forked) -> None:
-        """Raises OSError, and the process is killed, when nothing could tell its end."""
+        """Record the new process. If no pidfd can be opened to detect its exit, kill it and raise `OSError`."""
         self.pid = news.pid
         self.name = f"the worker process {self.pid}"
-        self._close_theirs()  # so that there are free descriptors
+        self._close_theirs()  # frees descriptors for the pidfd
         try:
             self.pidfd = news.pidfd if news.pidfd >= 0 else pidfd_open(self.pid)
         except OSError:
@@ -68,7 +69,7 @@ class RunnerProcess(Runner):
 
     @property
     def is_alive(self) -> bool:
-        """It was forked, and is not known to be gone."""
+        """Whether the process has been forked. The supervisor drops the runner after its exit."""
         return bool(self.pid)
 
     def hold(self, lease: int, until_s: float) -> None:
@@ -110,13 +111,13 @@ class RunnerProcess(Runner):
         return self.table.running(1 if self.form.is_single else len(self.table.numbers))
 
     def renice(self) -> None:
-        """Niceness belongs to threads, so each is told."""
+        """Renice every thread of the process, because Linux keeps the nice value per thread."""
         with contextlib.suppress(OSError):
             for thread in os.listdir(f"/proc/{self.pid}/task"):
                 os.setpriority(os.PRIO_PROCESS, int(thread), LONG_NICE)
 
     def kill(self, why: KillReason) -> None:
-        """Its end shows itself later, through the pidfd."""
+        """Kill the process. Its exit is detected later, through the pidfd."""
         if self.killed is None:
             self.killed = why
             self.end()
@@ -151,7 +152,7 @@ class RunnerProcess(Runner):
             self._slots_fd = -1
 
     def close(self) -> None:
-        """A process that still lives reads the end of its sockets and ends itself."""
+        """Close all descriptors. A process that is still alive exits when it sees that its sockets are closed."""
         self._close_theirs()
         self.data.close()
         self.control.close()

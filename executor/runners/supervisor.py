@@ -1,8 +1,8 @@
-"""All runners of one executor: starts of processes, messages of runners, their ends (shell).
+"""Starts the runners of an executor, receives their messages and detects their exits (shell).
 
-`wait` waits for any of them. What they sent is in `received`, in order, and a runner that is gone comes out of `gone` once all that it
-wrote was received. Remote workers come by themselves; their messages come through `receive`, and their end through `leave`. The fork
-server behind the processes is replaced when it dies, and asked again for those that the dead one had not forked yet.
+`wait` collects messages from all runners in `received`, in order. `gone` returns an exited runner once all its messages
+have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through `leave`.
+A fork server that dies is replaced, and its pending fork requests are repeated.
 """
 
 from __future__ import annotations
@@ -23,14 +23,17 @@ from quorate.executor.task import LogForm
 
 log = logging.getLogger(__name__)
 
-CODE_AFTER_S = 0.25  # the exit code, told by the fork server, may come so much later than the end itself
-CLOSED_S = 1.0  # a runner with a closed socket is about to end; one that is not gone after this is killed
-BACK_OFF_S = (0.05, 10.0)  # between two starts of a fork server
-CALM_S = 10.0  # one that lived for so long was healthy
+CODE_AFTER_S = 0.25  # how long after an exit to wait for the fork server to report the exit code
+CLOSED_S = 1.0  # a runner that has not exited this long after closing a socket is killed
+BACK_OFF_S = (0.05, 10.0)  # minimum and maximum delay before restarting the fork server
+CALM_S = 10.0  # a fork server that lived this long resets the backoff
 
 
 class RunnerSupervisor:
-    """`log`: of the worker processes. `runners` by number. `lease`: the one that is held. Used by the owner thread only."""
+    """Owns the runners, by number, and the fork server. Used by the owner thread only.
+
+    `log` is the log format for worker processes, and `lease` is the current lease.
+    """
 
     def __init__(self, wake_fd: int, log: LogForm | None = None) -> None:
         self.runners: dict[int, Runner] = {}
@@ -38,7 +41,7 @@ class RunnerSupervisor:
         self._selector = selectors.DefaultSelector()
         self._selector.register(wake_fd, selectors.EVENT_READ, None)
         self._writing: set[Channel] = set()
-        self._ending: list[Runner] = []  # gone, or about to be
+        self._ending: list[Runner] = []  # runners that have exited or are about to
         self._server: ForkServerClient | None = None
         self._log = log
         self._last_will: tuple[str, ...] = ()
@@ -54,14 +57,16 @@ class RunnerSupervisor:
         return None if self._server is None else self._server.pid
 
     def hold(self, lease: int, until_s: float) -> None:
-        """All runners that there are and will be may run what needs this lease, until then."""
+        """Allow all current and future runners to run tasks with this lease until `until_s`."""
         self.lease, self._until_s = lease, until_s
         for runner in self.runners.values():
             runner.hold(lease, until_s)
 
     def last_will(self, argv: tuple[str, ...]) -> None:
-        """Only the first fork server gets it: runners of a former one are no children of the next, which could not tell when they are
-        gone."""
+        """Register the last-will command with the first fork server.
+
+        A replacement server does not get it, because it could not tell when its predecessor's runners have exited.
+        """
         self._last_will = argv
         if self._server is not None and self._is_first_server:
             try:
@@ -69,10 +74,10 @@ class RunnerSupervisor:
             except (OSError, FrameError) as error:
                 log.warning("cannot register the last-will command with the fork server: %s", error)
 
-    # Starts.
+    # Starting runners.
 
     def start(self, wanted: Start, now: float) -> None:
-        """Raises OSError when the machine has no more sockets or memory; the runner then does not exist."""
+        """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
         runner = RunnerProcess(wanted.runner, wanted.form, wanted.slots, wanted.source, self._log)
         runner.hold(self.lease, self._until_s)
         self.runners[runner.number] = runner
@@ -82,7 +87,7 @@ class RunnerSupervisor:
             self._fork(runner, self._server, now)
 
     def keep_fork_server(self, now: float) -> None:
-        """Starts one if there is none and it is time; then asks it for all processes that are not forked yet."""
+        """Start a fork server if there is none and the backoff has passed, and send it all pending fork requests."""
         if self._server is not None or now < self._next_start_s:
             return
         self._started_s = now
@@ -118,7 +123,7 @@ class RunnerSupervisor:
     # Remote workers.
 
     def adopt(self, runner: Runner) -> None:
-        """From here on it is one of them."""
+        """Add a runner that was started elsewhere."""
         self.runners[runner.number] = runner
         runner.hold(self.lease, self._until_s)
 
@@ -126,15 +131,15 @@ class RunnerSupervisor:
         self.received += [(runner, message) for message in messages]
 
     def leave(self, runner: Runner, now: float) -> None:
-        """It is gone, and will say nothing more."""
+        """Record that a remote runner has left and will send no more messages."""
         if runner.gone_s is None:
             runner.gone_s, runner.code = now, 0
             self._ending.append(runner)
 
-    # What is received.
+    # Receiving.
 
     def wait(self, timeout_s: float, clock: Callable[[], float]) -> None:
-        """Until something is received, or the wake descriptor is readable."""
+        """Wait up to `timeout_s` for a socket, a pidfd or the wake descriptor, and handle the events."""
         ready = self._selector.select(max(0.0, timeout_s))
         now = clock()
         for key, events in ready:
@@ -158,7 +163,7 @@ class RunnerSupervisor:
 
     def _on_exit(self, runner: RunnerProcess, events: int, now: float) -> None:
         self._selector.unregister(runner.pidfd)
-        runner.end()  # an old kernel says the same when only the fork server has ended
+        runner.end()  # without pidfd support, this event may mean only that the fork server has exited
         runner.gone_s = now
         self._ending.append(runner)
 
@@ -188,10 +193,10 @@ class RunnerSupervisor:
             self._is_first_server = False
             self._back_off(now, "it exited; existing runners are not affected")
 
-    # Ends.
+    # Exits.
 
     def gone(self, now: float) -> list[Runner]:
-        """Those that are gone for good, with their exit code if it is known; they are out of `runners`, and the caller closes them."""
+        """Remove and return the runners that have exited, with exit codes if known. The caller must close them."""
         if not self._ending:
             return []
         gone: list[Runner] = []
@@ -219,17 +224,17 @@ class RunnerSupervisor:
 
     @property
     def has_ending(self) -> bool:
-        """Some are gone, or about to be: do not wait for long."""
+        """Whether any runner has exited or is about to, in which case the caller should wait only briefly."""
         return bool(self._ending)
 
     @property
     def is_any_alive(self) -> bool:
         return any(runner.is_alive for runner in self.runners.values())
 
-    # What is written.
+    # Sending.
 
     def write(self) -> None:
-        """Everything that was put into the channels, in one go for each; what a socket does not take now goes out when it can take it."""
+        """Flush all channels. Data that a socket does not accept now is sent when it becomes writable."""
         for runner in self.runners.values():
             for channel in runner.channels:
                 if channel.unsent and channel not in self._writing:
@@ -242,7 +247,7 @@ class RunnerSupervisor:
         self._selector.modify(channel.socket, events, self._selector.get_key(channel.socket).data)
 
     def close(self) -> None:
-        """A process that still lives reads the end of its sockets; the fork server kills what does not end by that."""
+        """Close all runners and the fork server, which kills any process that does not exit when its sockets close."""
         for runner in self.runners.values():
             runner.close()
         self.runners.clear()

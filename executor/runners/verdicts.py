@@ -1,9 +1,9 @@
-"""Which tasks pay when their runner ends. A core.
+"""Decides which tasks use an attempt when their runner exits (core).
 
-What ran when the runner died of itself pays, as nothing tells which of them did it; in a process that runs one task at a time that is
-exactly the culprit. When the node ended the runner because of one task (it ignored its time-out, it held the loop), only that one pays.
-When a runner ended because a task outlived its lease, none pays. What had ended, but whose result was still in the runner, is LOST and
-costs nothing; what never began is returned as if it had never left.
+If the runner crashed, every running task is charged, because the cause is unknown. In a process that runs one task at a
+time, this is exactly the responsible task. If the node killed the runner because one task ignored its timeout or
+blocked the event loop, only that task is charged. If a lease expired, no task is charged. A task that finished without
+its result being sent is LOST and not charged, and a task that never started is RETURNED.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.executor.task import Status
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KillReason:
-    """The node ended the runner, or meant to. `number`: because of this task, which ends with `status`; None: because of none."""
+    """Why the node killed a runner. `number` is the responsible task, if any, which ends with `status`."""
 
     number: int | None
     status: Status
@@ -31,9 +31,10 @@ LEASE_OUTLIVED = KillReason(
 def verdicts_on(
     unanswered: Iterable[int], *, begun: int, running: Collection[int], killed: KillReason | None
 ) -> list[tuple[int, Status]]:
-    """A verdict for each number that was sent and not answered, after all that the runner wrote was read.
+    """Return a status for each unanswered task. All of the runner's messages must have been read.
 
-    `begun`: the highest number that the runner ever began (they begin in ascending order); `running`: those in its slots at its end.
+    Tasks start in ascending order, and `begun` is the highest number that started. `running` holds the numbers that
+    were in the runner's slots when it exited.
     """
     verdicts: list[tuple[int, Status]] = []
     for number in unanswered:
