@@ -1,1 +1,1 @@
-"""Which task is sent next and to which runner: events in, instructions out."""
+"""Decides which task is sent next and to which runner. It receives events and returns instructions."""

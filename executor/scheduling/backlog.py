@@ -1,7 +1,7 @@
-"""Everything that waits, found by handler: which pool and lane its queue is in, and whether its handler may start more.
+"""All queued tasks by handler: the pool and lane of each queue, and whether its handler may start more tasks.
 
-A queue moves as a whole when its label changes. A queue whose handler may start nothing now is set aside (blocked) when it is met, so it
-costs nothing until something of that handler ends.
+A queue moves as a whole when its label changes. A queue whose handler is paused or at a limit is *blocked* when the
+scheduler reaches it, and then costs nothing until it is released.
 """
 
 from __future__ import annotations
@@ -22,15 +22,20 @@ from quorate.executor.pools.pool import Pool, Pools
 from quorate.executor.pools.runner_load import Batch
 from quorate.executor.task import Form, Lane, Limits, Task
 
-DEATHS_IN_COMPANY = 2  # what died so often with others runs alone, so that these need not die again
-QUEUE_IDLE_S = 60.0  # an empty queue is forgotten after so long; kinds are made up by users
+DEATHS_IN_COMPANY = 2  # after this many deaths a task runs alone, so that it cannot take other tasks down again
+QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
 
 _PLACE = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
 
 
 class Backlog:
-    """`uses`, `pools` and the lanes in them are read by `Sender`; they change through the methods here. `needs_runners`: a pool got
-    its first queue. `unproven`: handlers of which a new version runs: few at a time, as if nothing was known of them."""
+    """The executor's queues. `Sender` reads `uses`, `pools` and their lanes directly.
+
+    Attributes:
+        needs_runners: An unused pool has received a queue.
+        unproven: Handlers whose new version is on trial. They are treated as unknown, so only a few tasks run at a
+            time.
+    """
 
     def __init__(self, labels: Labels, handlers: Mapping[str, Handler], pools: Pools, limits: Limits) -> None:
         self.pools = pools
@@ -47,7 +52,7 @@ class Backlog:
         self._pool_of: dict[HandlerQueue, Pool] = {}
         self._waiting: dict[HandlerQueue, None] = {}  # includes every queue that has tasks
 
-    # In and out.
+    # Adding and removing tasks.
 
     def offer(self, tasks: Sequence[Task], now: float) -> None:
         buckets: dict[tuple[str, str, int], list[Task]] = {}
@@ -80,7 +85,7 @@ class Backlog:
             self.means[queue.lane].add(tasks, mean_s)
 
     def put_back(self, tasks: list[Task], queued_s: float, now: float, *, alone: bool) -> None:
-        """Tasks of one batch, in their order, that were sent and never began."""
+        """Requeue tasks of one batch, in their original order, that were sent but never started."""
         first = tasks[0]
         queue = self._queue(first.handler, first.kind, alone=alone, now=now)
         self._lane(queue).put_back(queue, tasks, first.level, queued_s, now)
@@ -98,7 +103,7 @@ class Backlog:
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
     def withdraw(self, unwanted: Callable[[Task], bool], now: float) -> list[Task]:
-        """Takes out these of all that waits."""
+        """Remove and return the queued tasks that match `unwanted`."""
         found: list[Task] = []
         for queue in self._queues.values():
             if queue.queued:
@@ -106,7 +111,7 @@ class Backlog:
         return found
 
     def take(self, handlers: Collection[str] | None = None, lanes: Collection[Lane] = ()) -> list[Task]:
-        """Takes out everything, oldest first; or only what waits of these handlers and of these lanes."""
+        """Remove and return the tasks of the given handlers or lanes, oldest first. `handlers=None` takes all tasks."""
         found: list[tuple[float, Task]] = []
         for queue in self._queues.values():
             if queue.queued and (handlers is None or queue.handler in handlers or queue.lane in lanes):
@@ -114,10 +119,10 @@ class Backlog:
                 found += queue.clear()
         return [task for _, task in sorted(found, key=itemgetter(0))]
 
-    # What may start.
+    # Starting tasks.
 
     def best(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
-        """What is next in this lane and may start; a `probe` is of a handler and kind of which nothing runs."""
+        """Return the lane's next queue that may start a task. With `probe`, skip queues that have running tasks."""
         while True:
             key = lane.best(unknown=unknown, may=self._is_idle if probe else None)
             if key is None:
@@ -131,7 +136,7 @@ class Backlog:
             return key
 
     def lane_free(self, lane: Lane) -> int:
-        """How many more tasks of the lane the operator lets start."""
+        """Return how many more tasks the operator's limits allow in this lane."""
         limits = self.limits
         if lane in limits.paused_lanes:
             return 0
@@ -145,7 +150,7 @@ class Backlog:
         self.lane_running[batch.lane] += 1 if batch.form is Form.PROCESS else tasks
 
     def ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
-        """So many of the batch are over; `is_over`: they were the last."""
+        """Record that `tasks` tasks of a batch have ended. `is_over` means that they were its last."""
         use = self.uses[batch.queue.handler]
         use.ended(batch.queue, batch.form, tasks, is_whole=is_over)
         if batch.form is not Form.PROCESS:
@@ -172,7 +177,7 @@ class Backlog:
         batch.load, batch.pool_load = load, pool_load
 
     def release(self, use: HandlerUse, now: float) -> None:
-        """Sets what was blocked free, if its handler may start something."""
+        """Unblock those of a handler's queues that may start tasks again."""
         use.holds = False
         for queue in use.queues:
             if queue.is_blocked:
@@ -182,7 +187,7 @@ class Backlog:
                     use.holds = True
 
     def release_handler(self, handler: str, now: float) -> None:
-        """A limit of it has changed."""
+        """Recheck a handler's blocked queues after one of its limits has changed."""
         use = self.uses.get(handler)
         if use is not None and use.holds:
             self.release(use, now)
@@ -194,7 +199,7 @@ class Backlog:
     # Labels and limits.
 
     def relabel(self, handler: str, kind: str, now: float) -> None:
-        """The label may have changed: the queue goes where it belongs. Kinds beyond count share the label of the kind ""."""
+        """Move queues to the pool and lane of their current label. The kind "" selects all of the handler's queues."""
         use = self.uses.get(handler)
         for queue in () if use is None else tuple(use.queues):
             if kind not in ("", queue.kind):
@@ -215,12 +220,12 @@ class Backlog:
             self.learnt(queue, now)
 
     def settle(self, now: float) -> None:
-        """Handlers may have come from other sources than before, or runners are ready. Of a handler that is gone the queues stay."""
+        """Relabel all queues after sources have changed or a runner is ready. Queues of removed handlers stay."""
         for handler in self.uses.keys() & self._handlers.keys():
             self.relabel(handler, "", now)
 
     def learnt(self, queue: HandlerQueue, now: float) -> None:
-        """Something was measured: perhaps it is known now."""
+        """Mark a queue as known if it now has a label."""
         if queue.is_unknown and not self._is_unknown(queue):
             self._lane(queue).known(queue, is_unknown=False, now=now)
 
@@ -233,7 +238,6 @@ class Backlog:
         return queue, None if queue is None else self._pool_of.get(queue)
 
     def pool_of(self, queue: HandlerQueue) -> Pool:
-        """Whose runners take it."""
         return self._pool_of[queue]
 
     def tune(self, limits: Limits, now: float) -> None:
@@ -243,7 +247,7 @@ class Backlog:
             self.release(use, now)
 
     def fill(self, now: float) -> None:
-        """Handlers with a rate may start more as time goes by."""
+        """Refill the token buckets of rate-limited handlers, and unblock their queues."""
         for name in self.limits.rates or ():
             use = self.uses.get(name)
             if use is not None:
@@ -265,7 +269,7 @@ class Backlog:
         return list(self._queues.values())
 
     def forget_idle(self, now: float) -> None:
-        """Drops queues and uses that had nothing for a while."""
+        """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S:
                 use = self.uses[queue.handler]
@@ -323,10 +327,16 @@ class Backlog:
 
 
 def _is_served_better(here: Pool, there: Pool) -> bool:
-    """There, the first runner is still to come, and its imports may take seconds. When one is ready all `settle` again."""
+    """Return whether a queue should stay `here` because the pool `there` has no ready runner yet.
+
+    That runner's imports may take seconds. `Backlog.settle` moves the queue once it is ready.
+    """
     return here.source is there.source and any(here.ready()) and not any(there.ready())
 
 
 def _may_kill(task: Task) -> bool:
-    """An attempt whose end nobody saw counts as a death: it may have taken its node with it."""
+    """Return whether a task must run alone.
+
+    Every attempt without a reported outcome counts as a death, because it may have killed its node.
+    """
     return task.attempt - 1 - task.answered >= DEATHS_IN_COMPANY

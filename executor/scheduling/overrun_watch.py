@@ -1,8 +1,8 @@
-"""Looks at what runs: tasks that were taken for short and are not, tasks past every limit, tasks stuck behind others.
+"""Watches running tasks for overruns, ignored timeouts and tasks that are stuck behind others.
 
-A short task that runs longer than twice the cut-off counts as long from then on (re-badged): the pool gets a place more if the reserve
-needs it, its runner is niced if it goes on, and what waits behind it there is taken back. What waits behind a batch that was meant
-to take 2 ms is taken back much earlier.
+A short task that runs for more than twice the cutoff is reclassified as long. Its pool gets a spare slot if the reserve
+needs one, and its runner is reniced if the task continues. Tasks that are queued behind a slow task in its runner are
+recalled much earlier, after `STUCK_S`.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Label, Status
 
 OVERRUN_CUTOFFS = 2.0
-NICE_AFTER_S = 1.0  # niceness has no way back: a process is not spent on a task of half a second
-STUCK_S = 0.04  # twenty times what a batch should take: what waits behind it goes elsewhere
-HARD_AFTER_S = 5.0  # after the soft time-out, which the handler can delay or swallow
+NICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task
+STUCK_S = 0.04  # twenty times the target run time of a batch; tasks queued behind it are recalled
+HARD_AFTER_S = 5.0  # time from the soft timeout, which a handler can delay or catch, to the kill
 
 
 class OverrunWatch:
-    """`looked` answers with the labels that changed by what it saw."""
+    """Inspects the running tasks of runners. `looked` returns the labels that changed as a result."""
 
     def __init__(
         self, labels: Labels, handlers: Mapping[str, Handler], log: DecisionLog, out: list[Instruction]
@@ -82,7 +82,7 @@ class OverrunWatch:
             self._out.append(Kill(runner=runner.number, number=number, status=Status.TIMED_OUT, why=why))
 
     def _recall(self, runner: RunnerLoad, stuck: set[int]) -> None:
-        """All places are taken by tasks that take long: what is behind them need not wait for that."""
+        """Recall the queued tasks of a runner whose slots are all occupied by slow tasks."""
         numbers: list[int] = []
         for batch in runner.batches:
             if any(number in stuck for number in batch.open_numbers()):

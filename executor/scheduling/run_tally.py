@@ -1,7 +1,7 @@
-"""What ran, by handler, since the start: for those who draw it over time. A pure core.
+"""Cumulative run counts and histograms by handler, for metrics and charts (core).
 
-All is counted by batch, as a task that does nothing costs a few microseconds in all. A runner measures only some of many brief runs: each
-measured one stands for those since the last.
+Counting is done per batch, because an empty task costs only a few microseconds in total. Runners measure only some runs
+of very short handlers, so each sample also represents the unmeasured runs before it.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ class _Handler:
 
 
 class RunTally:
-    """The checks of handlers are not counted."""
+    """Counts runs by handler. `counts` omits checks."""
 
     def __init__(self) -> None:
         self._handlers: dict[str, _Handler] = {}
 
     def sent(self, handler: str, count: int, wait_s: float | None) -> None:
-        """To a runner. `wait_s`: how long the oldest of them has waited since it was stored; None: it is not known."""
+        """Count tasks that were sent to a runner. `wait_s` is the time since the oldest was stored, if known."""
         one = self._of(handler)
         one.started += count
         if wait_s is not None:
             one.waits.add(max(0.0, wait_s), count)
 
     def returned(self, handler: str, count: int) -> None:
-        """They were sent and never began."""
+        """Subtract tasks that were sent but never started."""
         self._of(handler).started -= count
 
     def ran(self, handler: str, samples: Sequence[Sample], count: int) -> None:
-        """So many runs are over, however they ended."""
+        """Record the run times of `count` finished runs, whatever their outcome."""
         one = self._of(handler)
         one.unmeasured += count
         if samples:
@@ -53,7 +53,7 @@ class RunTally:
         self._of(handler).done += count
 
     def failed(self, handler: str, count: int = 1) -> None:
-        """In whatever way: it raised, took too long, or its process died."""
+        """Count runs that raised an exception, timed out or lost their process."""
         self._of(handler).failed += count
 
     def counts(self) -> Mapping[str, HandlerRuns]:

@@ -1,8 +1,8 @@
-"""The scheduler: told what happened, it answers what is to be done. No clock, no thread, no process; the owner thread calls it.
+"""The scheduler, which receives events from the owner thread and returns instructions (core).
 
-For each source of handlers three pools (processes, threads, event loops), in each four lanes, in each handlers with their queues. Its
-parts: `backlog` has what is not sent, `sender` chooses what is next, `overrun_watch` looks at what runs; `pools/` has how many runners and
-places there should be. They add to one list of instructions.
+Each source has one pool per runner form, each pool has four lanes, and each lane has the queues of its handlers.
+`backlog` holds the queued tasks, `sender` chooses the next batch, `overrun_watch` inspects running tasks, and `pools/`
+decides the numbers of runners and slots. They share one list of instructions.
 """
 
 from __future__ import annotations
@@ -37,14 +37,20 @@ from quorate.executor.task import (
     Task,
 )
 
-REFRESH_S = 0.25  # ages rise by seconds
+REFRESH_S = 0.25  # frequent enough, because aging takes at least a second per level
 SIZING_S = 0.5
-DEATH_COST_S = 0.2  # charged to the handler that ended its process: what a new one and its imports cost
+DEATH_COST_S = 0.2  # charged to the handler whose process died, for the cost of a new process and its imports
 
 
 class Scheduler:
-    """`handlers` is the executor's own mapping, which grows. `workers`: how many long tasks may run in processes at once. `source`: the
-    first one, with everything made ready for its tasks; others are added. `is_admitted`: see `Sender`."""
+    """Schedules the tasks of one executor.
+
+    Args:
+        handlers: The executor's live mapping of declarations.
+        workers: Number of long tasks that may run concurrently in processes.
+        source: The first source, whose runners start before any task arrives. Use `add` for others.
+        is_admitted: See `Sender`.
+    """
 
     def __init__(
         self,
@@ -78,15 +84,15 @@ class Scheduler:
         self._refreshed_s = self._sized_s = -1.0
         self.tune(limits or Limits(), 0.0)
 
-    # Runners. What is told of one that is gone is ignored.
+    # Runners. Events about a runner that is gone are ignored.
 
     def add(self, source: Source) -> None:
-        """One more source. Until it has tasks, it has one runner; a new version of one has as many as that."""
+        """Add a source. It has one runner until it gets tasks, but a new version inherits the old version's size."""
         self._upkeep.add(source, is_warm=False)
         self._is_staffed = False
 
     def settle(self, now: float, unproven: Collection[str] | None = None) -> None:
-        """Handlers are of other sources than before, or gone. `unproven`: those whose version may turn out to be broken."""
+        """Reassign queues after handlers have moved or been removed. `unproven` lists the handlers on trial."""
         if unproven is not None:
             self.backlog.unproven = unproven
         self._upkeep.see_handlers()
@@ -94,16 +100,16 @@ class Scheduler:
         self.backlog.settle(now)
 
     def drop(self, source: Source, now: float) -> None:
-        """No handler is of this source any more: its runners finish what they have, and end."""
+        """Drain the runners of a source that no longer provides any handler."""
         self._upkeep.drop(source, now)
 
     def source(self, runner: int) -> Source | None:
-        """What this runner has loaded; None: it is gone."""
+        """Return the source that a runner has loaded, or `None` if the runner is gone."""
         found = self._runners.get(runner)
         return None if found is None else found[0].source
 
     def arrived(self, source: Source, slots: int, now: float) -> int:
-        """A runner of a remote source is there and ready, with so many places; its number. It is `gone` when it leaves."""
+        """Add a ready remote runner and return its number. Call `gone` when it leaves."""
         pool = self.pools[source, Form.THREADS]
         runner = RunnerLoad(self._next_runner(), pool.form, slots=slots, started_s=now)
         runner.state = RunnerState.READY
@@ -113,27 +119,27 @@ class Scheduler:
         return runner.number
 
     def resized(self, runner: int, slots: int) -> None:
-        """A remote runner has so many places from now on; none while it cannot be reached."""
+        """Set a remote runner's number of slots, which is 0 while it is unreachable."""
         if runner in self._runners:
             self._upkeep.resized(*self._runners[runner], slots)
 
     def ready(self, runner: int, now: float) -> None:
-        """It said hello; the handlers it declared are in `handlers`."""
+        """Record that a runner is ready. The handlers that it declared must already be in `handlers`."""
         if runner not in self._runners:
             return
         pool, load = self._runners[runner]
         if load.state is RunnerState.STARTING:
             load.state = RunnerState.READY
-        pool.early_deaths, pool.start_at_s = 0, 0.0  # its modules load again: no need to wait
+        pool.early_deaths, pool.start_at_s = 0, 0.0  # the source loads again, so reset the backoff
         self.settle(now)
         self._is_staffed = False
 
     def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> None:
-        """Its process is over; every task of it was told as ended or returned before. `early`: it never ran anything."""
+        """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task."""
         if runner not in self._runners:
             return
         pool, load = self._runners[runner]
-        for batch in list(load.batches):  # none, if the shell kept its word; no task is lost if it did not
+        for batch in list(load.batches):  # normally empty; requeue anything that the caller did not report
             self.returned(runner, batch.open_numbers(), now)
         del self._runners[runner]
         last = load.last_ended
@@ -145,7 +151,7 @@ class Scheduler:
     def heartbeat(
         self, runner: int, rss_bytes: int, probe_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
     ) -> None:
-        """What a runner says of itself twice a second. `stuck`: its event loop hangs in the task of this number."""
+        """Handle a heartbeat, which arrives twice per second. `stuck` is the task that blocks the event loop, or 0."""
         if runner not in self._runners:
             return
         pool, load = self._runners[runner]
@@ -160,7 +166,7 @@ class Scheduler:
         self._is_staffed = False
 
     def retire(self, runner: int, why: str, now: float) -> None:
-        """It may finish what it has; then it ends."""
+        """Let a runner finish its tasks and exit."""
         if runner in self._runners:
             self._upkeep.retire(self._runners[runner][1], why, now)
             self._is_staffed = False
@@ -171,7 +177,7 @@ class Scheduler:
         self.backlog.offer(tasks, now)
 
     def ended(self, runner: int, numbers: Sequence[int], now: float) -> list[Task | None]:
-        """These are over, in whatever way. The tasks, in the order of their numbers; None for a number that is not open."""
+        """Remove finished tasks and return them in the order of `numbers`, with `None` for an unknown number."""
         if runner not in self._runners:
             return [None] * len(numbers)
         pool, load = self._runners[runner]
@@ -183,7 +189,7 @@ class Scheduler:
                     load.last_ended = batch
                     self._sender.ended(pool, load, batch, count, now, is_over=is_over)
                     self._upkeep.did(load, batch.queue.handler, count, now)
-        except Exception as fault:  # raised by `instructions`: first these tasks get their outcomes
+        except Exception as fault:  # `instructions` raises it later, after these tasks have their outcomes
             self._fault = fault
             for batch, _, is_over in runs:
                 if batch is not None and is_over:
@@ -191,19 +197,19 @@ class Scheduler:
         return runs[0][1] if len(runs) == 1 else [task for _, part, _ in runs for task in part]
 
     def returned(self, runner: int, numbers: Sequence[int], now: float) -> list[Task]:
-        """These were sent and never began: they wait again where they waited. Returns those that cannot, because of a fault in here."""
+        """Requeue tasks that were sent but never started. Return any that an internal error kept out of the queue."""
         if runner not in self._runners:
             return []
         pool, load = self._runners[runner]
         displaced: list[Task] = []
-        for batch, part, is_over in reversed(load.close(numbers)):  # each goes in front: the oldest last
+        for batch, part, is_over in reversed(load.close(numbers)):  # each goes to the front, so the oldest is last
             if batch is not None:
                 tasks = [task for task in part if task is not None]
                 self.tally.returned(batch.queue.handler, len(tasks))
                 try:
                     self._sender.ended(pool, load, batch, len(tasks), now, is_over=is_over)
                     self.backlog.put_back(tasks, batch.queued_s, now, alone=batch.queue.alone)
-                except Exception as fault:  # as above
+                except Exception as fault:  # deferred, as in `ended`
                     self._fault = fault
                     displaced += tasks
                     if is_over:
@@ -213,7 +219,7 @@ class Scheduler:
     def measured(
         self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, timed_out: int = 0
     ) -> None:
-        """`count` tasks ended in a runner; samples tell of some of them."""
+        """Record `count` finished runs, of which `samples` were measured."""
         self.tally.ran(handler, samples, count)
         self._relabelled(self.labels.observe(handler, kind, samples, count, now), now)
         queue = self.backlog.find(handler, kind)
@@ -227,7 +233,7 @@ class Scheduler:
                 self.backlog.release_handler(handler, now)
 
     def looked(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
-        """What its slots show: (number, started at) of each task that runs."""
+        """Inspect a runner's running tasks, given as `(number, start time)` pairs."""
         if runner in self._runners:
             pool, load = self._runners[runner]
             spares, running_long = pool.spares, pool.running_long
@@ -239,12 +245,12 @@ class Scheduler:
                 self._is_staffed = False
 
     def take_all(self) -> list[Task]:
-        """At a stop: everything that waits. From now on nothing is sent and nothing started."""
+        """Remove and return all queued tasks at shutdown. Afterward, no task is sent and no runner is started."""
         self._is_stopping = True
         return self.backlog.take()
 
     def find(self, seqs: Collection[int]) -> list[tuple[int, int]]:
-        """(runner, number) of those of these that are in a runner."""
+        """Return `(runner, number)` for each of these tasks that is in a runner."""
         return [
             (runner, number)
             for runner, (_, load) in self._runners.items()
@@ -253,7 +259,7 @@ class Scheduler:
         ]
 
     def waits(self, runner: int, number: int, *, waits: bool) -> None:
-        """The task of this number waits for other tasks, which need places too; or it goes on."""
+        """Lend out a task's slot while it waits for other tasks, or reclaim the slot when it continues."""
         if runner in self._runners:
             pool, load = self._runners[runner]
             batch = load.find(number)
@@ -264,32 +270,32 @@ class Scheduler:
     # Labels, limits, gauges, time.
 
     def tell(self, labels: Sequence[Label], now: float) -> None:
-        """What other nodes have learnt."""
+        """Replace the labels that were received from other nodes."""
         self._relabelled(self.labels.tell(labels), now)
         self.view.revision += 1
         for queue in self.backlog.queues():
             self.backlog.learnt(queue, now)
 
     def label_changes(self) -> list[Label]:
-        """The labels that changed since this was asked last."""
+        """Return the labels that have changed since the last call."""
         changes = list(self._changed.values())
         self._changed.clear()
         return changes
 
     def tune(self, limits: Limits, now: float) -> None:
-        """The operator's bounds and pauses, in place of the former."""
+        """Replace the operator's limits and pauses."""
         self._upkeep.tune(limits)
         self.backlog.tune(limits, now)
         self.view.revision += 1
         self._is_staffed = False
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
-        """Memory of the node and its runners as a share of its limit; CPU pressure of the kernel in percent (some, 10 s)."""
+        """Record memory use, as a fraction of the limit, and CPU pressure, in percent (PSI "some avg10")."""
         self._upkeep.gauges(memory_share, cpu_pressure, now)
         self._is_staffed = False
 
     def tick(self, now: float) -> None:
-        """As often as one likes."""
+        """Do the periodic work that is due. This may be called at any frequency."""
         self._upkeep.pressure.turned(now, is_busy=not self.is_idle)
         if self.backlog.limits.rates:
             self.backlog.fill(now)
@@ -309,7 +315,10 @@ class Scheduler:
             self._is_staffed = False
 
     def instructions(self, now: float) -> list[Instruction]:
-        """What is to be done now, in this order. Raises what went wrong in here since: then nothing in here is true any more."""
+        """Return the instructions to carry out, in order.
+
+        Raises any deferred internal error, after which the scheduler's state is invalid.
+        """
         if self._fault is not None:
             raise self._fault
         if not self._is_stopping:
@@ -340,7 +349,7 @@ class Scheduler:
     # Views.
 
     def rooms(self) -> dict[Lane, int]:
-        """How many more tasks each lane wants."""
+        """Return how many more tasks each lane wants."""
         if self._upkeep.pressure.is_short_of_memory:
             return dict.fromkeys(Lane, 0)
         return rooms(self.pools, self.backlog)
@@ -356,22 +365,22 @@ class Scheduler:
         return runner_statistics(self.pools)
 
     def numbers(self, runner: int) -> list[int]:
-        """What it holds, ascending."""
+        """Return the numbers of a runner's unfinished tasks, in ascending order."""
         return [number for number, _ in self._runners[runner][1].tasks()] if runner in self._runners else []
 
     def task(self, number: int) -> Task | None:
-        """The task with this number, if it is in a runner."""
+        """Return the task with this number, or `None` if it is not in a runner."""
         found = (load.find(number) for _, load in self._runners.values())
         return next((batch.tasks[number - batch.first] for batch in found if batch is not None), None)
 
     @property
     def is_idle(self) -> bool:
-        """Nothing waits and nothing is in a runner."""
+        """Whether no task is queued or in a runner."""
         for pool in self.pools.values():  # noqa: SIM110 any() with a generator takes three times as long
             if pool.busy or pool.has_queued:
                 return False
         return True
 
     def reasons(self) -> list[Reason]:
-        """The last decisions of scheduler and labels, oldest first."""
+        """Return the recent scheduling and labeling decisions, oldest first."""
         return sorted([*self._log.reasons(), *self.labels.reasons()], key=lambda reason: reason.at_s)

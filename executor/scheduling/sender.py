@@ -1,8 +1,8 @@
-"""What is sent next: a free place takes short work first, and long work only outside of the reserve.
+"""Chooses the next batch for each free slot. Short tasks go first, and long tasks run only outside the reserve.
 
-If long work waits and none of it runs, it goes first: so it always moves, however much short work there is. Work of which little is
-known counts as long when places are given out, but a probe of it may run in the reserve. When no place is free, brief tasks are sent one
-batch ahead, so that a runner need not wait for its next batch; nothing is ever sent behind work that is not brief.
+A long task goes first if none is running, so long tasks cannot starve. Unknown tasks get slots as if they were long,
+but a few probes may run in the reserve. When no slot is free, one batch of brief tasks is sent ahead, so that the
+runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.task import Form
 
-# Sending a batch costs about 20 us: few tasks are shared out among runners only in parts worth more
+# Sending a batch costs about 20 us, so tasks are split among runners only in parts with at least this much work.
 BATCH_WORTH_S = 0.0001
-ESTIMATE_UNKNOWN_S = 0.01  # charged for a task that was never measured; put right when it ends
+ESTIMATE_UNKNOWN_S = 0.01  # charged for an unmeasured task, and corrected when it ends
 
 
 class Sender:
@@ -37,7 +37,7 @@ class Sender:
         self.is_admitted = False
 
     def fill(self, pool: Pool, now: float) -> None:
-        """Sends all that may be sent."""
+        """Send batches until the pool has no capacity or no eligible task."""
         while True:
             if pool.free > 0 and pool.has_place():
                 key = self._next(pool, now)
@@ -93,7 +93,7 @@ class Sender:
         return best
 
     def _next_brief(self, pool: Pool, now: float) -> QueueKey | None:
-        """What is next of the short work, if it is brief."""
+        """Return the next queue of short tasks if its tasks are brief enough to be batched."""
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
@@ -143,10 +143,10 @@ class Sender:
         lane.charge(queue.handler, estimate_s)
         self._out.append(Send(runner=runner.number, first=batch.first, tasks=tasks))
 
-    # The other end.
+    # Finished tasks.
 
     def ended(self, pool: Pool, runner: RunnerLoad, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
-        """So many tasks of a batch are over, in whatever way; the last of them frees the place."""
+        """Record that `tasks` tasks of a batch have ended. The batch's last task frees its slot."""
         if is_over:
             pool.vacate(runner, batch)
             used_s = now - batch.began_s
@@ -158,7 +158,7 @@ class Sender:
 
 
 def _older(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:
-    """Of two lanes: the lower level, then what waits longer. Served seconds compare within a lane only."""
+    """Choose between two lanes' keys by level and then age. Served seconds are comparable only within a lane."""
     if one is None or other is None:
         return other if one is None else one
     return one if (one[0], one[2]) <= (other[0], other[2]) else other

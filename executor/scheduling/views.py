@@ -1,4 +1,4 @@
-"""The scheduler as others see it: room of each lane, statistics of lanes and runners."""
+"""Read-only views of the scheduler: the room of each lane, and statistics of lanes and runners."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from quorate.executor.pools.pool import Pools
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.task import Form, Lane, LaneStatistics, RunnerStatistics
 
-_LANES = tuple(Lane)  # to go through an enumeration takes ten times as long
+_LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
 _NONE = dict.fromkeys(Lane, 0)
 
 
 def slots(pools: Pools) -> dict[Lane, int]:
-    """How many tasks of each lane may run at once.
+    """Return how many tasks of each lane may run concurrently.
 
-    Threads and event loops are for what waits, and for all work of sources that have no other runners. Before there is a thread or an event
-    loop, io work could only run in processes. Long work in processes is counted over all sources.
+    I/O pools serve the I/O lanes, and all lanes of sources that have no other runners. While no I/O pool is in use, the
+    I/O lanes report the slots of the CPU lanes. Long tasks in processes share one limit across all sources.
     """
     short = long = io_short = io_long = long_elsewhere = 0
     for pool in pools.values():
@@ -38,12 +38,12 @@ def slots(pools: Pools) -> dict[Lane, int]:
 
 
 def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
-    """How many more tasks each lane wants; none while it is paused. Asked in each turn of the executor."""
+    """Return how many more tasks each lane wants, or 0 for a paused lane. Called in every turn of the executor."""
     places = slots(pools)
     queued, blocked = _NONE.copy(), _NONE.copy()
     for pool in pools.values():
         if pool.has_queued:
-            # Tasks whose remote workers are all away wait for them, and keep no others back.
+            # Tasks without a connected remote worker count as blocked, so they do not keep other tasks out.
             is_away = pool.source.is_remote and not pool.slots
             for lane, queue in pool.lanes.items():
                 queued[lane] += queue.queued
@@ -60,7 +60,7 @@ def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
 def lane_statistics(
     pools: Pools, backlog: Backlog, labels: Labels, lane_rooms: Mapping[Lane, int]
 ) -> dict[Lane, LaneStatistics]:
-    """A picture of now. `running` counts a batch of brief tasks in a process once."""
+    """Return the current statistics of each lane. `running` counts a batch of brief tasks in a process once."""
     places = slots(pools)
     backlog_s, waits_since_s = dict.fromkeys(Lane, 0.0), dict.fromkeys(Lane, 0.0)
     for queue in backlog.queues():
@@ -84,7 +84,7 @@ def lane_statistics(
 
 
 def runner_statistics(pools: Pools) -> list[RunnerStatistics]:
-    """Without pids, which the scheduler does not know."""
+    """Return the status of each runner, with `pid` 0 because the scheduler does not know process IDs."""
     return [
         RunnerStatistics(
             number=runner.number,
