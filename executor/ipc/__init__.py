@@ -1,1 +1,1 @@
-"""Between node and worker process: frames, shared memory, and what the fork server is asked for."""
+"""Communication between a node and its worker processes: frames, shared memory and fork requests."""

@@ -15,7 +15,7 @@ FDS_MAX = 3
 
 
 def send(connection: socket.socket, message: Sequence[object], fds: Sequence[int] = ()) -> None:
-    """One datagram with descriptors beside it; raises OSError when it cannot leave now."""
+    """Send one datagram with file descriptors. Raises `OSError` if it cannot be sent now."""
     data: bytes = msgpack.packb(message)
     if len(data) > DATAGRAM_BYTES_MAX:
         raise FrameError(
@@ -27,7 +27,7 @@ def send(connection: socket.socket, message: Sequence[object], fds: Sequence[int
 
 
 def receive(connection: socket.socket) -> tuple[object, list[int]] | None:
-    """The next datagram and its descriptors (close-on-exec); None when the other end is gone."""
+    """Return the next message and its descriptors (close-on-exec), or `None` if the peer has disconnected."""
     size = socket.CMSG_SPACE(FDS_MAX * array.array("i").itemsize)
     try:
         data, ancillary, _, _ = connection.recvmsg(DATAGRAM_BYTES_MAX, size, socket.MSG_CMSG_CLOEXEC)

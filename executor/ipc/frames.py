@@ -1,6 +1,6 @@
-"""Frames between node and worker process: 4 bytes of length (big endian), then msgpack; at most 16 MB each.
+"""Frames between node and worker process: a 4-byte big-endian length, followed by at most 16 MiB of msgpack.
 
-Whole frames are decoded out of the received bytes as they are; only an unfinished one is kept, and copied once.
+Complete frames are decoded directly from the received bytes. Only an incomplete frame is buffered.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import msgpack
 
 from quorate.executor.errors import FrameError
 
-PROTOCOL = 5  # of what the frames say; the fork server may have been started from newer files than its node
+PROTOCOL = 5  # version of the messages; the fork server may have been started from newer files than its node
 RECEIVE_BYTES = 262_144
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 _LENGTH = struct.Struct(">I")
@@ -22,7 +22,7 @@ Message = list[Any]
 
 
 def encode_frame(message: Sequence[object]) -> bytes:
-    """One frame; raises FrameError when it would exceed the limit."""
+    """Encode a message as a frame. Raises `FrameError` if it exceeds the size limit."""
     body: bytes = msgpack.packb(message)
     if len(body) > FRAME_BYTES_MAX:
         raise FrameError(f"a frame of {len(body)} bytes exceeds the limit of {FRAME_BYTES_MAX}")
@@ -30,13 +30,13 @@ def encode_frame(message: Sequence[object]) -> bytes:
 
 
 class FrameReader:
-    """Cuts a stream of bytes into messages; holds at most one unfinished frame."""
+    """Splits a byte stream into messages, buffering at most one incomplete frame."""
 
     def __init__(self) -> None:
         self._rest = bytearray()
 
     def feed(self, data: bytes) -> list[Message]:
-        """The messages that are complete now; raises FrameError for bytes that are no frames."""
+        """Add bytes and return the messages that are now complete. Raises `FrameError` for invalid data."""
         if self._rest:
             self._rest += data
             if len(self._rest) < _LENGTH.size + self._announced(self._rest, 0):

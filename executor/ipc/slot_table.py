@@ -1,13 +1,15 @@
-"""Memory that node and runner share: which tasks the runner is at, since when, and until when it may. It outlives a killed runner, so that
-the right task pays, and a stopped node, so that the runner knows when to stop.
+"""Shared memory that holds a runner's running tasks and the node's current lease.
 
-Three columns, number, start and lease, one row a slot; a process that runs one task at a time uses row 0 only. The runner writes them, the
-node reads. In the header the runner says which number it began last, and the node which lease is held, until when. Each cell is 8 bytes,
-aligned, and written at once.
+The table outlives a killed runner, so the node can charge the right task. It also stays readable while the node is
+suspended, so the runner knows when to stop.
 
-Orders of writing. The start is written before the number: a reader between the two sees an old number with a newer start, never a number
-that seems to run for longer than it does. Another lease is written as time 0, lease, time, and a reader looks at the lease before and after
-the time: so the time of a new lease is never taken for that of an old one.
+There is one row per slot, with a task number, start time and lease. A process that runs one task at a time uses only
+row 0. The runner writes the rows, and the node reads them. In the header, the runner writes the last number that it
+started, and the node writes the lease and its expiry. Each cell is 8 aligned bytes and is written atomically.
+
+The order of writes matters. The start time is written before the number, so a reader may see an old number with a newer
+start, but never overestimates a run time. A new lease is written as expiry 0, lease, expiry, and a reader checks the
+lease before and after reading the expiry. A new lease's expiry is therefore never applied to the old lease.
 """
 
 from __future__ import annotations
@@ -15,18 +17,23 @@ from __future__ import annotations
 import mmap
 
 SLOTS_MAX = 1024
-# Before a lease ends nothing of it begins and nothing of it may be left: the time to end a process.
+# A lease is treated as expired this much earlier, which leaves time to kill a process that still uses it.
 LEASE_MARGIN_S = 1.0
 _HEADER_BYTES = 64
 _COLUMN_BYTES = 8 * SLOTS_MAX
 TABLE_BYTES = _HEADER_BYTES + 3 * _COLUMN_BYTES
-_BEGUN, _LEASE, _UNTIL, _OUTLIVED = range(4)  # words of the header
+_BEGUN, _LEASE, _UNTIL, _OUTLIVED = range(4)  # indexes of the 8-byte header cells
 _UNLEASED = bytes(_COLUMN_BYTES)
 
 
 class SlotTable:
-    """`numbers[i]` 0: nothing ever ran here, or it has ended. `starts[i]` (monotonic seconds) 0.0: the number beside it has ended.
-    `leases[i]`: under which lease a handler's code runs here, also that of a thread which was given up; 0: under none."""
+    """A view of the shared table.
+
+    Attributes:
+        numbers: The task number in each slot, or 0 if the slot is unused or its task has ended.
+        starts: The monotonic start time in each slot, or 0.0 if its task has ended.
+        leases: The lease under which code runs in each slot, including an abandoned thread, or 0 for none.
+    """
 
     def __init__(self, memory: mmap.mmap) -> None:
         self._memory = memory
@@ -41,7 +48,7 @@ class SlotTable:
 
     @property
     def begun(self) -> int:
-        """The highest number that was ever begun. A process need not write it: its row 0 says the same."""
+        """The highest task number that has started. A single-slot process need not set it, because row 0 has it."""
         return max(self._header[_BEGUN], self.numbers[0])
 
     @begun.setter
@@ -49,35 +56,35 @@ class SlotTable:
         self._header[_BEGUN] = number
 
     def running(self, rows: int = SLOTS_MAX) -> list[tuple[int, float]]:
-        """Number and start of what runs now, of the first `rows` rows."""
+        """Return `(number, start time)` for each running task in the first `rows` rows."""
         numbers, starts = self.numbers[:rows].tolist(), self.starts[:rows].tolist()
         return [row for row in zip(numbers, starts, strict=True) if row[0] and row[1]]
 
     # Leases.
 
     def hold(self, lease: int, until_s: float) -> None:
-        """The node: this lease is held until then (monotonic seconds), and no other."""
+        """Set the current lease and its monotonic expiry time. Called by the node."""
         if self._header[_LEASE] != lease:
             self._times[_UNTIL] = 0.0
             self._header[_LEASE] = lease
         self._times[_UNTIL] = until_s
 
     def holds(self, lease: int, now: float) -> bool:
-        """Whether what needs this lease may run."""
+        """Return whether tasks with this lease may run."""
         if self._header[_LEASE] != lease:
             return False
         until_s = self._times[_UNTIL]
         return self._header[_LEASE] == lease and now < until_s - LEASE_MARGIN_S
 
     def outlives(self, now: float) -> bool:
-        """Whether something runs here whose lease is over, or not held any more."""
+        """Return whether any task is running under a lease that has expired or been replaced."""
         if self.leases.tobytes() == _UNLEASED:
             return False
         return not all(self.holds(lease, now) for lease in {*self.leases.tolist()} - {0})
 
     @property
     def is_outlived(self) -> bool:
-        """The process was ended because something in it outlived its lease."""
+        """Whether the process was ended because a task outlived its lease."""
         return bool(self._header[_OUTLIVED])
 
     def note_outlived(self) -> None:
@@ -85,7 +92,7 @@ class SlotTable:
         self._header[_OUTLIVED] = 1
 
     def close(self) -> None:
-        """No row can be read any more."""
+        """Unmap the table. It cannot be read afterward."""
         for view in (self._header, self._times, self.numbers, self.starts, self.leases):
             view.release()
         self._memory.close()

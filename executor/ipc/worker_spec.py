@@ -1,4 +1,4 @@
-"""What a worker process is told when it starts. The fork server makes it from the node's request."""
+"""The startup parameters of a worker process, which the fork server builds from the node's request."""
 
 from __future__ import annotations
 
@@ -11,8 +11,16 @@ from quorate.executor.task import Form, LogForm
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerSpec:
-    """`source`: what it loads. `data_fd`, `control_fd`: sockets to the node. `slots_fd`: the shared table. `slots`: how many tasks may run
-    in it at once. `log`: how lines of its tasks stand in the node's log; None keeps them out."""
+    """The startup parameters of one worker process.
+
+    Attributes:
+        slots: Number of tasks that may run concurrently.
+        source: The source of handlers to load.
+        data_fd: Socket to the node for tasks.
+        control_fd: Socket to the node for control messages.
+        slots_fd: The shared slot table.
+        log: Format of task output in the node's log, or `None` to omit it.
+    """
 
     number: int
     form: Form
@@ -25,12 +33,12 @@ class WorkerSpec:
 
 
 def fork_request(number: int, form: Form, slots: int, source: Source, log: LogForm | None) -> list[object]:
-    """What the node asks of the fork server; the three descriptors go with it."""
+    """Build a request for the fork server. The caller sends the three descriptors with it."""
     return ["fork", number, form.value, slots, source.to_fields(), log and log.value]
 
 
 def read_request(request: object, fds: list[int]) -> WorkerSpec:
-    """Raises FrameError for a request that makes no sense."""
+    """Parse a fork request. Raises `FrameError` if it is invalid."""
     match request, fds:
         case ["fork", int(number), str(form), int(slots), source, log], [data, control, table] if form in list(Form):
             return WorkerSpec(
