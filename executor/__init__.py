@@ -130,7 +130,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """Of a name that is not there yet (PEP 562)."""
+    """Import `Executor` on first use (PEP 562)."""
     if name != "Executor":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from quorate.executor.executor import Executor
@@ -139,7 +139,7 @@ def __getattr__(name: str) -> Any:
     return Executor
 
 
-if __name__ == "executor":  # a checkout's folder, found by its old name
+if __name__ == "executor":  # imported from a checkout under its old top-level name
     from quorate.old_names import stand_in
 
     stand_in(__name__)

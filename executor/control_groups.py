@@ -1,7 +1,7 @@
-"""What the control groups of this process allow and use: container limits, systemd's MemoryMax= and CPUQuota= (shell).
+"""Reads the memory and CPU limits of this process's control groups (shell).
 
-Linux has two versions of them, and a machine may use both at once. A limit on any parent holds too. Inside a container the parents mostly
-cannot be seen; then the group's own files say enough.
+These include container limits and systemd's MemoryMax= and CPUQuota=. A machine may use cgroup v1 and v2 together. The
+limits of parent groups apply too, but inside a container usually only the process's own group is visible.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PROC = Path("/proc/self")
-_UNLIMITED_BYTES = 1 << 62  # version 1 says so with a number near this
+_UNLIMITED_BYTES = 1 << 62  # cgroup v1 reports "no limit" as a number above this
 
 
 @dataclass(frozen=True, slots=True)
 class _Files:
-    """What one version calls them. `cached`: in `memory.stat`, file pages that the kernel gives back when memory is short."""
+    """The file names of one cgroup version. `cached` is the `memory.stat` field for reclaimable file pages."""
 
     limits: tuple[str, ...]
     used: str
@@ -25,11 +25,15 @@ class _Files:
 
 
 _V1 = _Files(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file")
-_V2 = _Files(("memory.max", "memory.high"), "memory.current", "inactive_file")  # beyond `high` all processes are slowed
+_V2 = _Files(("memory.max", "memory.high"), "memory.current", "inactive_file")  # above `high`, the group is throttled
 
 
 class ControlGroups:
-    """Read once: a process is rarely moved. Its limits are read anew by each call, for operators change them."""
+    """The control groups of this process.
+
+    Membership is read once, because a process is rarely moved. Limits are read on every call, because operators change
+    them.
+    """
 
     def __init__(self, proc: Path = PROC) -> None:
         try:
@@ -52,7 +56,7 @@ class ControlGroups:
                 self._cpu = levels[0]
 
     def cores(self) -> float | None:
-        """The least quota, in cores; None: there is none."""
+        """Return the smallest CPU quota in cores, or `None` if there is no quota."""
         quotas = [_quota(_words(level / "cpu.max")) for level in self._unified]
         quotas += [
             _quota(_words(level / "cpu.cfs_quota_us") + _words(level / "cpu.cfs_period_us")) for level in self._cpu
@@ -60,7 +64,7 @@ class ControlGroups:
         return min((quota for quota in quotas if quota is not None), default=None)
 
     def memory(self) -> Iterator[tuple[int, int]]:
-        """(bytes in use, limit) of each group that has a limit."""
+        """Yield `(bytes in use, limit)` for each group that has a memory limit."""
         for level, files in self._memory:
             found = [int(words[0]) for name in files.limits if (words := _words(level / name)) and words[0].isdigit()]
             limits = [limit for limit in found if limit < _UNLIMITED_BYTES]
@@ -70,7 +74,7 @@ class ControlGroups:
                 yield int(used[0]) - cached, min(limits)
 
     def cpu_pressure_file(self) -> Path | None:
-        """Of the group itself. The first group of a machine has none: /proc/pressure speaks for it."""
+        """Return the group's `cpu.pressure` file, or `None` if it has none, in which case /proc/pressure applies."""
         if not self._unified:
             return None
         found = self._unified[0] / "cpu.pressure"
@@ -78,20 +82,23 @@ class ControlGroups:
 
 
 def _mount(line: str) -> tuple[frozenset[str], str, Path]:
-    """(controllers, root, where) of a line of mountinfo. Version 2 has the controller "", other file systems have none."""
+    """Parse a line of mountinfo into `(controllers, root, mount point)`.
+
+    For cgroup v2 the only controller is "". Other file systems have no controllers.
+    """
     before, _, after = line.partition(" - ")
     root, mounted = before.split()[3:5]
     kind, _, options = after.split(maxsplit=2)
     controllers = {"cgroup": frozenset(options.split(",")), "cgroup2": frozenset({""})}.get(kind, frozenset())
-    return controllers, root, Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mounted))  # of a space
+    return controllers, root, Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mounted))  # unescape
 
 
 def _levels(root: str, mounted: Path, path: str) -> Iterator[Path]:
-    """The group's directory and those of its parents. `root` of the hierarchy is what can be seen at `mounted`."""
+    """Yield the group's directory and those of its parents. `root` is the group that is mounted at `mounted`."""
     inner = path.removeprefix(root) if path.startswith(root) else ""
     level = mounted / inner.lstrip("/")
     if ".." in level.parts or not level.is_dir():
-        level = mounted  # the host's path, of which this container sees nothing
+        level = mounted  # `path` is a path on the host, which this container cannot see
     while level != mounted:
         yield level
         level = level.parent
@@ -106,7 +113,7 @@ def _words(path: Path) -> list[str]:
 
 
 def _quota(words: list[str]) -> float | None:
-    """Of "QUOTA PERIOD"; "max" and -1 are none."""
+    """Convert "QUOTA PERIOD" to cores. Return `None` if the quota is "max" or -1."""
     if len(words) != 2 or not all(word.isdigit() for word in words) or int(words[1]) == 0:
         return None
     return int(words[0]) / int(words[1])

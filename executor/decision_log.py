@@ -1,4 +1,4 @@
-"""The last decisions of scheduler and labels, each with its reason."""
+"""A log of recent scheduling and labeling decisions, each with its reason."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ REASONS_KEPT = 500
 
 
 class DecisionLog:
-    """Bounded: the oldest goes."""
+    """Keeps the most recent `kept` decisions."""
 
     def __init__(self, kept: int = REASONS_KEPT) -> None:
         self._reasons: deque[Reason] = deque(maxlen=kept)
@@ -19,5 +19,5 @@ class DecisionLog:
         self._reasons.append(Reason(at_s=now, subject=subject, decision=decision, why=why))
 
     def reasons(self) -> list[Reason]:
-        """Oldest first."""
+        """Return the decisions, oldest first."""
         return list(self._reasons)

@@ -52,11 +52,11 @@ class JavaMissing(HandlerLoadError):
 
 
 class PluginRefused(HandlerError):
-    """A file in the plugin directory may not be loaded, or is no plugin."""
+    """A file in the plugin directory is not allowed to be loaded, or is not a plugin."""
 
 
 class FrameError(ExecutorError):
-    """Bytes between node and worker break the framing; the worker is ended."""
+    """A message between node and worker is malformed or too large. A worker that sends one is killed."""
 
 
 class ExecutorFull(ExecutorError):
@@ -162,7 +162,10 @@ class AlreadyMarked(BaseException):
 
 
 def needs_linux(what: str) -> str | None:
-    """Why it cannot be used on this system; None: it can. Asked when it is used, so that programs that only name it run anywhere."""
+    """Return an error message if this system is not Linux, otherwise `None`.
+
+    Call this when a feature is used, not when it is imported, so that imports work on every platform.
+    """
     if sys.platform == "linux":
         return None
     return (

@@ -1,7 +1,7 @@
-"""The door of the package: tasks or functions in, one outcome for each out. The owner thread does the work behind it (shell).
+"""`Executor`, the package's public API: it accepts tasks or functions and reports one outcome for each (shell).
 
-Callable from any thread. Callbacks come on the owner thread and must only queue. An executor that was not started starts itself with the
-first `submit`. One that has stopped cannot start again.
+The owner thread does the work, so methods may be called from any thread. Callbacks run on the owner thread and must not
+block. The first `submit` starts an executor if necessary, and a stopped executor cannot be restarted.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ log = logging.getLogger(__name__)
 
 WORKERS_MIN = 2
 SLOW_S = 10.0  # a start that takes longer is logged
-STOP_S = 10.0  # beyond the grace: hooks, kills, the fork server
+STOP_S = 10.0  # added to the grace period, for stop hooks, kills and the fork server's exit
 REASONS_MAX = 500
 
 
@@ -212,14 +212,14 @@ class Executor:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Waits for what was submitted, however long it takes; after an exception only for the grace."""
+        """Wait for all tasks and stop. After an exception, wait only for the grace period."""
         if kind is None:
             self._submitted.wait()
             self._intake.wait_until_empty()
         self.stop()
 
     def _report(self, outcomes: list[Outcome]) -> None:
-        """On the owner thread, as the next."""
+        """Pass outcomes to their futures or to `on_outcomes`. All `_report` methods run on the owner thread."""
         if (outcomes := self._submitted.sort(outcomes)) and self._on_outcomes is not None:
             self._on_outcomes(outcomes)
 
@@ -228,7 +228,7 @@ class Executor:
             self._on_done(seqs)
 
     def _report_run_times(self, run_times: list[tuple[int, float]]) -> None:
-        if (offered := [one for one in run_times if one[0] >= 0]) and self._on_run_times is not None:  # no functions
+        if (offered := [one for one in run_times if one[0] >= 0]) and self._on_run_times is not None:  # not functions
             self._on_run_times(offered)
 
     # Tasks.
@@ -386,7 +386,7 @@ class Executor:
             lease: Number of the lease. It replaces any other lease.
             until_s: Expiry time on the `time.monotonic` clock. The executor keeps a safety margin of one second.
         """
-        with contextlib.suppress(ExecutorStopped):  # then nothing runs that could need it
+        with contextlib.suppress(ExecutorStopped):  # a stopped executor runs nothing that needs a lease
             self._intake.post(partial(self._owner.commands.hold, lease, until_s))
 
     def last_will(self, argv: Sequence[str]) -> None:
@@ -459,7 +459,7 @@ class Executor:
             ExecutorError: The address cannot be bound, the certificates are unusable, or TLS is required but not
                 configured.
         """
-        from quorate.executor.remote_workers.access import Access  # other programs need not load gRPC
+        from quorate.executor.remote_workers.access import Access  # imported late, because it loads gRPC
         from quorate.executor.remote_workers.listener import WorkerListener
         from quorate.executor.remote_workers.remote_workers import OwnerThreadPortal
 
@@ -473,7 +473,7 @@ class Executor:
         return port
 
     def _with_remote_workers(self) -> RemoteWorkers:
-        """On the owner thread."""
+        """Return the `RemoteWorkers`, creating it on first use. Must run on the owner thread."""
         from quorate.executor.remote_workers.remote_workers import RemoteWorkers
 
         if self._remote_workers is None:
@@ -518,14 +518,14 @@ class Executor:
     def _add_function(self, function: SubmittedFunction) -> None:
         self._intake.post(lambda: self._owner.sources.add_function(function, time.monotonic()))
 
-    # Limits, labels, and what can be seen.
+    # Limits, labels and statistics.
 
     @property
     def fork_server_pid(self) -> int | None:
         """Process ID of the fork server, which starts the worker processes, or `None` if it is not running."""
         return self._owner.supervisor.fork_server_pid
 
-    zygote_pid = fork_server_pid  # the name of 0.1
+    zygote_pid = fork_server_pid  # alias for compatibility with 0.1
 
     @property
     def limits(self) -> Limits:

@@ -1,6 +1,7 @@
-"""Dataclasses as plain lists, for msgpack, and back: what comes back is checked against the type of each field.
+"""Converts dataclasses to plain lists for msgpack, and back with a type check of each field.
 
-A list has the values of the fields in their order. Fields with `metadata=LOCAL` are left out, and have their default afterwards.
+A list holds the field values in declaration order. Fields with `metadata=LOCAL` are omitted, and are restored to their
+defaults.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ T = TypeVar("T")
 
 @cache
 def _types(kind: Any) -> dict[str, Any]:
-    """Of the fields that travel."""
+    """Return the types of the serialized fields, by name."""
     hints = get_type_hints(kind)
     return {each.name: hints[each.name] for each in fields(kind) if not each.metadata.get("is_local")}
 
 
 def to_fields(value: object) -> list[object]:
-    """The values of this dataclass."""
+    """Return the field values of a dataclass as a plain list."""
     kind: Any = type(value)
     return [_plain(getattr(value, name)) for name in _types(kind)]
 
@@ -41,7 +42,7 @@ def _plain(value: object) -> object:
 
 
 def from_fields(kind: type[T], values: object) -> T:
-    """The dataclass of these values. Raises TypeError or ValueError for others, and what its constructor raises."""
+    """Rebuild a dataclass. Invalid values raise `TypeError`, `ValueError` or an error from its constructor."""
     wanted: Any = kind
     types = _types(wanted)
     if not isinstance(values, list):

@@ -1,4 +1,4 @@
-"""What the machine says of itself: cores, memory, pressure. Asked for once a second at most (shell)."""
+"""Measures available cores, memory use and CPU pressure. Gauges are read at most once per second (shell)."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ PRESSURE = Path("/proc/pressure/cpu")
 
 
 def cores(groups: ControlGroups | None = None) -> int:
-    """How many this process may use: the least of its affinity and the quotas of its groups, at least 1."""
+    """Return the number of cores that CPU affinity and cgroup quotas allow this process, at least 1."""
     count = len(os.sched_getaffinity(0))
     quota = (groups or ControlGroups()).cores()
     return max(1, count if quota is None else min(count, round(quota)))
 
 
 class Gauges:
-    """`groups`: of this process."""
+    """Reads memory use and CPU pressure, taking this process's control groups into account."""
 
     def __init__(self, groups: ControlGroups | None = None) -> None:
         self._groups = groups or ControlGroups()
@@ -29,11 +29,12 @@ class Gauges:
         self._share = 0.0
 
     def memory_share(self, runners_bytes: int) -> float:
-        """How much of what they may have this process and its runners use: of the machine, or of the group that is closest to its limit.
+        """Return the fraction of the memory limit that this process and its runners use.
 
-        Pages that runners share count in each of them, and memory of others is nothing that this node could free. So the least counts of
-        what they add up to, and what is in use at all. While the system does not tell, as to a process without a free descriptor, it is
-        what it was.
+        The machine and each control group have a limit, and the largest fraction is returned. Usage is the smaller of
+        two values: the processes' total RSS, which counts shared pages repeatedly, and all memory in use, which
+        includes other programs. If measuring fails, for example without a free file descriptor, the previous value is
+        returned.
         """
         with suppress(OSError, psutil.Error):
             own_bytes = runners_bytes + psutil.Process().memory_info().rss
@@ -43,7 +44,7 @@ class Gauges:
         return self._share
 
     def cpu_pressure(self) -> float:
-        """Share of the last 10 s, in percent, in which something waited for a core; 0.0 where the kernel does not say."""
+        """Return the percentage of the last 10 s in which a process waited for a core, or 0.0 if unavailable."""
         try:
             first = self._pressure.read_text().splitlines()[0]
             return float(first.split("avg10=")[1].split()[0])

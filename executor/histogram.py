@@ -1,4 +1,4 @@
-"""How long things took, as counts between fixed edges: what a metrics system and a page can add up over handlers and nodes (pure)."""
+"""A histogram of durations with fixed buckets, which can be summed across handlers and nodes (pure)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ EDGES_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.
 
 
 class Histogram:
-    """`counts`: up to each edge and above the one before it, then above the last. One thread adds, others may copy."""
+    """Counts durations by bucket. One thread adds values, and others may make copies.
+
+    `counts[i]` covers values above the previous edge, up to and including `EDGES_S[i]`. The last count is for values
+    above the last edge.
+    """
 
     __slots__ = ("counts", "sum_s")
 
@@ -26,7 +30,7 @@ class Histogram:
         self.sum_s += other.sum_s
 
     def since(self, before: Histogram) -> Histogram:
-        """What was added after that copy was made."""
+        """Return a histogram of the values that were added after the copy `before` was made."""
         counts = [now - then for now, then in zip(self.counts, before.counts, strict=True)]
         return Histogram(counts, max(0.0, self.sum_s - before.sum_s))
 
@@ -38,7 +42,7 @@ class Histogram:
         return sum(self.counts)
 
     def quantile_s(self, share: float) -> float | None:
-        """Between two edges as if all values there were spread evenly; above the last edge that edge. None: nothing was counted."""
+        """Estimate a quantile by linear interpolation, capped at the last edge. Return `None` if there is no data."""
         wanted, below = share * self.count, 0
         if not wanted:
             return None

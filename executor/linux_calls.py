@@ -1,6 +1,7 @@
-"""Calls of Linux that a Python lacks which was built against an old C library, and a kernel before 5.3 (shell).
+"""Fallbacks for Linux system calls that an old Python build or kernel lacks (shell).
 
-The library of this machine mostly has the first. For the second, and for containers that do not allow the call, there is `ProcessEnds`.
+If Python was built against an old C library, the calls go to this machine's C library through ctypes. `ProcessEnds`
+covers kernels before 5.3 and containers that forbid `pidfd_open`.
 """
 
 from __future__ import annotations
@@ -11,26 +12,26 @@ import errno
 import os
 import signal
 
-PIDFD_OPEN = 434  # its number on every architecture
+PIDFD_OPEN = 434  # the system call number on every architecture
 CLOSE_ON_EXEC = 1
 
 
 def memory_file(name: str) -> int:
-    """A descriptor of a file that stands in memory alone."""
+    """Create an anonymous in-memory file and return its descriptor."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name, os.MFD_CLOEXEC)
     return _checked(_library().memfd_create(name.encode(), CLOSE_ON_EXEC))
 
 
 def pidfd_open(pid: int) -> int:
-    """A descriptor that can be read when this process has ended."""
+    """Return a descriptor that becomes readable when the process exits."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _checked(_library().syscall(PIDFD_OPEN, pid, 0))
 
 
 def kill_process(pid: int, descriptor: int) -> None:
-    """By its descriptor of `ProcessEnds`, if the kernel can."""
+    """Send SIGKILL through the process's descriptor from `ProcessEnds`, or by pid if that is not possible."""
     with contextlib.suppress(ProcessLookupError):
         try:
             signal.pidfd_send_signal(descriptor, signal.SIGKILL)
@@ -41,14 +42,15 @@ def kill_process(pid: int, descriptor: int) -> None:
 
 
 class ProcessEnds:
-    """Descriptors that can be read when a child, or the parent, of this process has ended.
+    """Creates descriptors that become readable when a child or the parent of this process exits.
 
-    Where the kernel has none it is a pipe, whose other end is closed by `look`. Then they tell the end of this process as well.
+    Without pidfd support, a descriptor is a pipe whose write end `look` closes. Such a pipe also becomes readable when
+    this process exits.
     """
 
     def __init__(self) -> None:
         self._parent = os.getppid()
-        self._pipes: dict[int, int] = {}  # what `look` closes, by pid
+        self._pipes: dict[int, int] = {}  # write ends, by pid
 
     def descriptor(self, pid: int) -> int:
         try:
@@ -60,12 +62,12 @@ class ProcessEnds:
         return reading
 
     def look(self) -> None:
-        """Often, and before each wait."""
+        """Close the pipes of processes that have exited. Call this often, and before each wait."""
         for pid in [pid for pid in self._pipes if self._has_ended(pid)]:
             os.close(self._pipes.pop(pid))
 
     def forget_all(self) -> None:
-        """In a child, whose parent looks."""
+        """Close the inherited write ends in a forked child. Only its parent watches the processes."""
         for writing in self._pipes.values():
             os.close(writing)
         self._pipes.clear()

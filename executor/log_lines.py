@@ -1,6 +1,7 @@
-"""How a line of the log looks: for people, or as a JSON object.
+"""Formats log records as text or as JSON lines.
 
-A record of a task has `task`, which names its handler, key and attempt. In JSON lines, what a program gave as `extra` stands beside it.
+A record from a task has a `task` attribute with the handler, key and attempt. JSON lines also include any fields that
+the program passed as `extra`.
 """
 
 from __future__ import annotations

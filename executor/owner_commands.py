@@ -1,6 +1,7 @@
-"""What other threads want done that concerns more than one part of the executor. Each runs on the owner thread, through the intake (shell).
+"""Commands from other threads that involve several parts of the executor (shell).
 
-Nothing here waits. What cannot be done at once leaves something behind that later turns of the thread carry out.
+Commands arrive through the intake and run on the owner thread. They never block: work that cannot be done immediately
+is completed in later turns.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ log = logging.getLogger(__name__)
 
 
 class OwnerCommands:
-    """`stop_s`: when the grace of the stop ends; None while it does not stop."""
+    """Implements the commands. `stop_s` is the end of the shutdown grace period, or `None` before a shutdown."""
 
     def __init__(
         self,
@@ -39,7 +40,7 @@ class OwnerCommands:
         self._scheduler, self._outcomes, self._supervisor = scheduler, outcomes, supervisor
 
     def stop(self, grace_s: float) -> None:
-        """What runs may finish within the grace; what has not begun is returned."""
+        """Start a graceful shutdown. Running tasks may finish within `grace_s`, and all others are returned."""
         if self.stop_s is not None:
             return
         now = time.monotonic()
@@ -60,14 +61,14 @@ class OwnerCommands:
             runner.drain(now)
 
     def cancel(self, seq: int, kill_after_s: float | None) -> bool:
-        """False: there is no such task here."""
+        """Cancel a task. Return `False` if the executor does not have it."""
         return self._take_back({seq}, Status.CANCELLED, kill_after_s)
 
     def return_or_interrupt(self, seqs: frozenset[int], kill_after_s: float | None) -> None:
         self._take_back(seqs, Status.RETURNED, kill_after_s)
 
     def _take_back(self, seqs: Collection[int], unbegun: Status, kill_after_s: float | None) -> bool:
-        """What waits ends as `unbegun`. In its runner a task is recalled if it has not begun, and interrupted if it has."""
+        """End tasks that have not started with the status `unbegun`, and interrupt those that are running."""
         waiting, sent = self._outcomes.take_back(seqs, unbegun, time.monotonic(), kill_after_s)
         inside: dict[int, list[int]] = {}
         for runner, number in sent:
@@ -99,7 +100,7 @@ class OwnerCommands:
         self._supervisor.hold(lease, until_s)
 
     def use(self, handlers: Collection[str]) -> dict[str, tuple[int, int]]:
-        """Of each of these handlers how many tasks wait here, and how many run."""
+        """Return the numbers of queued and running tasks for each of the handlers."""
         backlog = self._scheduler.backlog
         queued: Counter[str] = Counter()
         for queue in backlog.queues():
@@ -107,7 +108,7 @@ class OwnerCommands:
         return {name: (queued[name], backlog.uses[name].running if name in backlog.uses else 0) for name in handlers}
 
     def longest(self, count: int) -> list[RunningTask]:
-        """Of all that runs here, the longest first."""
+        """Return up to `count` running tasks, longest-running first."""
         now, labels = time.monotonic(), self._scheduler.labels
         running = [row for runner in self._supervisor.runners.values() for row in runner.running()]
         oldest = sorted(running, key=lambda row: row[1])[:count]
@@ -125,7 +126,7 @@ class OwnerCommands:
         ]
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
-        """Of a task that is here."""
+        """Report whether an unfinished task is queued or running."""
         use = self._scheduler.backlog.uses.get(handler)
         running, limit = (0, UNLIMITED) if use is None else (use.running, use.limit)
         lane = self._scheduler.labels.lane(handler, kind)

@@ -1,8 +1,8 @@
-"""The one thread that owns the runners: it tells the core what happened, and does what the core says (shell).
+"""The owner thread, which passes events to the scheduler and carries out its instructions on the runners (shell).
 
-One turn: receive what is ready, accept what came in, tick, carry out the core's instructions, report. Nothing in here waits but the
-selector (and, at the very end, for killed runners to be gone). A runner that sends what makes no sense is ended. A fault of the core
-itself stops the executor with a log entry, and every task that it had still gets an outcome.
+Each turn reads messages from runners, accepts tasks and commands, runs timers, carries out instructions and reports
+outcomes. The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an
+invalid message is killed. An internal error is logged and stops the executor, and every task still gets an outcome.
 """
 
 from __future__ import annotations
@@ -42,17 +42,22 @@ log = logging.getLogger(__name__)
 
 TICK_S = 0.05
 IDLE_TICK_S = 0.5
-ENDING_TICK_S = 0.01  # while a runner is about to be gone
+ENDING_TICK_S = 0.01  # while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0
-DRAIN_S = 10.0  # for stop hooks, after the last task of a draining runner
-HOOKS_S = 2.0  # the same, when the executor stops
-GONE_S = 4.0  # for killed processes to be gone
-UNSENDABLE = (OverflowError, TypeError, ValueError)  # a key beyond 64 bits, a field of another type
+DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
+HOOKS_S = 2.0  # extra time for stop hooks when the executor stops
+GONE_S = 4.0  # time for killed processes to exit
+UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
 
 
 class OwnerThread:
-    """Other threads reach its parts through the intake only. `handlers` grows with what runners declare. `is_up`: of each source is known
-    whether it can be loaded. `failure`: why none of them can, or why this thread broke. `look`: what else is to be called at each tick."""
+    """The executor's thread and the components that it owns. Other threads reach them only through the intake.
+
+    Attributes:
+        is_up: Set once every source has either loaded or failed to load.
+        failure: Why no source could be loaded, or why the thread crashed.
+        look: An optional function to call on each tick.
+    """
 
     def __init__(
         self,
@@ -94,7 +99,7 @@ class OwnerThread:
         self.supervisor = RunnerSupervisor(intake.fd, task_log)
         self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
-        self._inbox: deque[Item] = deque()  # of this turn
+        self._inbox: deque[Item] = deque()  # items still to be handled in this turn
         self._accepted = 0
         self._snapshot = Snapshot()
         self._tick_s = 0.0
@@ -168,7 +173,7 @@ class OwnerThread:
         if callable(item):
             item()
         elif isinstance(item, CheckRequests):
-            # The check of a task is a task of the check.
+            # A check runs as a task of a separate handler.
             tasks = [task._replace(handler=check_name(task.handler)) for task in item]
             for request, task in zip(item, tasks, strict=True):
                 declared = self._table.checks.get(task.handler)
@@ -204,7 +209,7 @@ class OwnerThread:
             if runner.is_ready:
                 scheduler.looked(runner.number, runner.running(), now)
             is_late = runner.draining_s is not None and now - runner.draining_s > DRAIN_S
-            if is_late and not scheduler.numbers(runner.number):  # its stop hooks do not come to an end
+            if is_late and not scheduler.numbers(runner.number):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
         if self._callbacks.capacity is not None:
@@ -219,7 +224,7 @@ class OwnerThread:
             share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
             scheduler.gauges(share, self._gauges.cpu_pressure(), now)
 
-    # What the core says.
+    # The scheduler's instructions.
 
     def _carry_out(self, instruction: Instruction, now: float) -> None:
         if isinstance(instruction, Send):
@@ -230,7 +235,7 @@ class OwnerThread:
             return
         runner = self.supervisor.runners.get(instruction.runner)
         if runner is None:
-            return  # it has ended in this very turn
+            return  # the runner exited earlier in this turn
         match instruction:
             case Recall(numbers=numbers):
                 runner.recall(numbers)
@@ -282,7 +287,7 @@ class OwnerThread:
                 self.failure = why
             self.is_up.set()
 
-    # What runners say, and their ends.
+    # Messages and exits of runners.
 
     def _dispatch_all(self, now: float) -> None:
         received, self.supervisor.received = self.supervisor.received, []
@@ -298,7 +303,7 @@ class OwnerThread:
                     self._see_whether_up()
 
     def _forget(self, runner: Runner, now: float) -> None:
-        """It is gone, and all that it wrote was dispatched."""
+        """Settle the tasks of a runner that has exited. All its messages must have been dispatched."""
         numbers = self.scheduler.numbers(runner.number)
         verdicts = runner.settle(numbers)
         name, how = runner.name, runner.how_it_ended
@@ -319,7 +324,10 @@ class OwnerThread:
             log.warning("runner %d failed to start: %s%s", runner.number, why, killed)
 
     def _tell_deaths(self) -> None:
-        """To a worker that has loaded the same, for its `@on_failure`. Those of which none is ready wait."""
+        """Send each recorded death to a ready worker of the same source, for its `@on_failure` hooks.
+
+        Deaths are kept while their source has no ready worker.
+        """
         runners = {each.source: each for each in self.supervisor.runners.values() if each.is_ready and each.is_alive}
         deaths = self._outcomes.deaths
         for _ in range(len(deaths)):
@@ -356,7 +364,7 @@ class OwnerThread:
                 log.exception("the on_capacity callback raised an exception")
 
     def _close(self) -> None:
-        """Ends every runner and accounts for every task, also after a fault of the core; after this no offer is taken."""
+        """Kill all runners, close the intake and give every task an outcome, even after an internal error."""
         if self.commands.stop_s is None:
             self.commands.stop_s = time.monotonic()
         _surely(self._outcomes.stop)
@@ -382,7 +390,7 @@ class OwnerThread:
 
 
 def _surely(step: Callable[[], None]) -> None:
-    """A fault in one step of the end must not cost the others."""
+    """Run a shutdown step and log any exception, so that the remaining steps still run."""
     try:
         step()
     except Exception:

@@ -1,10 +1,11 @@
-"""Arguments and results as bytes: msgpack with extension types, and nothing that could run code.
+"""Encodes arguments and results as msgpack with extension types. Decoding never runs code from the data.
 
-Known: None, bool, int (64 bit), float, str, bytes, list, tuple (comes back as a list), dict with str or int keys,
-aware datetime (`time_zones.py` keeps its zone), date, Decimal, UUID, and what equals one of these.
-`plain_values.py` converts more types in return values. Everything else is a PayloadError that names the type and the path to it.
+The supported types are None, bool, int (64 bits), float, str, bytes, list, tuple (decoded as a list), dict with str or
+int keys, aware datetime (`time_zones.py` keeps its zone), date, Decimal and UUID, and values that equal one of these.
+`plain_values.py` converts more types in return values. Any other type raises a PayloadError that names the type and its
+path within the value.
 
-A handler that returned what cannot be sent has had its effect. `encode_lost` stands in the place of its value, and says why there is none.
+A handler whose return value cannot be encoded has still had its effect, so `encode_lost` provides a placeholder.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from quorate.executor.time_zones import decode_zones, encode_zones, in_zone, joi
 
 PAYLOAD_BYTES_MAX = 900_000
 DEPTH_MAX = 100
-READ_WHOLE_BYTES = 1000  # beyond, skipping over values is faster than making them
+READ_WHOLE_BYTES = 1000  # above this size, skipping values is faster than decoding them
 _EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
 WHY_CHARS_MAX = 500
 _EXT_HEADS = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # first bytes of an extension type
@@ -99,7 +100,7 @@ def _from_ext_with_zone(zones: Iterator[str], code: int, data: bytes) -> object:
 
 
 def _encode(value: object, path: str, convert: Callable[[object], object]) -> bytes:
-    """`convert` is asked only when the value cannot travel as it is."""
+    """Encode a value, applying `convert` only if the value cannot be encoded as it is."""
     try:
         _check(value, path, 0)
     except PayloadError:
@@ -133,7 +134,7 @@ def _decode(data: bytes) -> Any:
 
 
 class Encoded(bytes):
-    """A value that is encoded already, as foreign handlers return it."""
+    """A value that is already encoded, as returned by handlers that are not written in Python."""
 
 
 def encode_value(value: object) -> bytes:
@@ -157,7 +158,7 @@ def encode_value(value: object) -> bytes:
 
 
 def encode_lost(why: str) -> bytes:
-    """Stands for a value that cannot be sent; whoever decodes it gets `ValueLost`."""
+    """Return a placeholder for a value that cannot be encoded. Decoding it raises `ValueLost(why)`."""
     said = why[:WHY_CHARS_MAX].encode("utf-8", "replace")
     return bytes(msgpack.packb(msgpack.ExtType(_EXT_LOST, said)))
 
@@ -179,7 +180,7 @@ def decode_value(data: bytes) -> Any:
 
 
 def lost_value(data: bytes) -> str | None:
-    """What `encode_lost` said; None: there is a value."""
+    """Return the reason that was passed to `encode_lost`, or `None` if `data` is an ordinary value."""
     if not data or data[0] not in _EXT_HEADS:
         return None
     try:
@@ -222,7 +223,7 @@ def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
         PayloadError: The data is not valid encoded arguments, is too large, or names an unknown time zone.
     """
     value = _decode(data)
-    # Plain checks: the same as a `match` costs 2 us, and every task passes here.
+    # A `match` statement would cost 2 us, and this code runs for every task.
     if type(value) is list and len(value) == 2:
         args, kwargs = value
         if type(args) is list and type(kwargs) is dict and (not kwargs or {type(name) for name in kwargs} == _STR):
@@ -231,7 +232,7 @@ def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
 
 
 class CallShape(NamedTuple):
-    """How many positional arguments a call has, and the names of the others."""
+    """The number of positional arguments in a call, and the names of its keyword arguments."""
 
     positional: int
     names: tuple[str, ...]
@@ -242,7 +243,7 @@ _NO_SHAPE = CallShape(0, ())
 
 
 def call_shape(arguments: bytes) -> CallShape | None:
-    """Of encoded arguments; None: they are none."""
+    """Return the shape of encoded arguments, or `None` if they are malformed."""
     if arguments == _NO_ARGUMENTS:
         return _NO_SHAPE
     arguments, _ = split_zones(arguments)
@@ -256,7 +257,7 @@ def call_shape(arguments: bytes) -> CallShape | None:
 
 
 def _long_call_shape(arguments: bytes) -> CallShape | None:
-    """Without making objects of what they hold."""
+    """Read the shape of large arguments without decoding their values."""
     try:
         reader = msgpack.Unpacker(max_buffer_size=len(arguments), strict_map_key=False)
         reader.feed(arguments)

@@ -1,8 +1,9 @@
-"""Values that cannot travel as they are -> plain ones that can (pure).
+"""Converts values of unsupported types to plain values that msgpack can encode (pure).
 
-What equals its plain form always goes through: a `numpy.int64`, an `IntEnum`, an `OrderedDict`. More is done for what a handler returns,
-since its effect has happened by then: a dataclass becomes a dict, a `Path` its text. An argument of such a kind is refused at the submit,
-because the handler would find something else than its caller gave. `docs/use/handlers.md` has the table.
+A value that equals its plain form, such as a `numpy.int64`, `IntEnum` or `OrderedDict`, is always converted. Return
+values get lossy conversions too, because the handler's effect has already happened: a dataclass becomes a dict, and a
+`Path` a string. Such arguments are rejected at submit, because the handler would receive a different value than the
+caller passed. `docs/use/handlers.md` lists the conversions.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ DEPTH_MAX = 100
 
 
 def equal_value(value: object, depth: int = 0) -> object:
-    """What it equals of the kinds that travel; itself, where there is nothing."""
+    """Return an equal value of a supported type, or the value itself if there is none."""
     return _converted(value, equal_value, depth)
 
 
 def nearest_value(value: object, depth: int = 0) -> object:
-    """The same, and for others what says most of them."""
+    """Convert like `equal_value`, and also replace other types with their closest plain form."""
     if isinstance(value, Enum) and not isinstance(value, _BASES):
         return nearest_value(value.value, depth + 1)
     if isinstance(value, PurePath | time):
@@ -35,13 +36,13 @@ def nearest_value(value: object, depth: int = 0) -> object:
         value = list(value)
     elif dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
-    elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # of pydantic
+    elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # pydantic
         value = dump()
     return _converted(value, nearest_value, depth)
 
 
 def _key(name: object) -> object:
-    """Of a dict. Others than text and numbers are refused."""
+    """Convert a dict key. Keys that do not become `str` or `int` are rejected later, during encoding."""
     if isinstance(name, Enum) and not isinstance(name, _BASES):
         return name
     return _converted(name, equal_value, 0) if not isinstance(name, tuple) else name

@@ -1,21 +1,21 @@
-"""Whether a task that failed runs again, and when: a pure decision from the handler's policy, what was raised, and what failed before.
+"""Decides whether and when a failed task is retried, from its handler's policy and its earlier failures (pure).
 
-The node imports no handler, so it knows an error only by the names of its classes, which the runner tells (`Fault.classes`, most special
-first). A policy has *rules*: its own, and one for each error named in `on`. The most special class that is named decides; `never` are
-rules without retries. Each rule counts its own failures, so a worker's deaths and a busy service are bounded apart.
+The node imports no handlers, so it knows an exception only by the class names that the runner reports (`Fault.classes`,
+most specific first). A policy consists of *rules*: a default rule, and one for each exception in `on` or `never`. The
+most specific class that has a rule decides. Each rule counts its own failures, so that worker crashes and an overloaded
+service have separate limits.
 
-The wait is exponential with full jitter: anything from nothing to `base_s * 2^(failures - 1)`, at most `cap_s`. A thousand tasks that
-failed together would come back together under any schedule that is not spread over the whole wait.
+Retries use exponential backoff with full jitter, so that tasks that failed together do not all return together. The
+delay is between zero and `base_s * 2^(failures - 1)`, and at most `cap_s`.
 
-Two ends are no failures of the handler, and count as none. `RetryLater`: a busy service said when to come back; a rule in `on` bounds how
-often. And a call that does not fit this version of the handler, which never began: a deploy may be under way, so it waits for a
-node whose version takes it, an hour at most.
+Two outcomes do not count as failures. One is `RetryLater`, unless a rule in `on` limits it. The other is a call that
+does not match the handler's signature. A deployment may be in progress, so that task waits up to an hour for a node
+with a matching version.
 
-A handler that says nothing has `Retry()`: ten attempts in about four minutes on average. At-least-once allows a second run anyway, most
-failures in practice are short outages of other services, and the alternative, dead at once, makes people write loops into their handlers,
-which hold a worker while they sleep. It ends: a bug costs ten short runs and then lies in `.dead` with its history. Attempts that end with
-their worker's death are three, as each takes a process with it. What can never succeed (a call that does not fit the handler, a return
-value that cannot be sent) is not repeated.
+The default policy allows ten attempts in about four minutes on average. At-least-once delivery permits another run
+anyway, and most failures are brief outages of other services. Without retries, handlers would loop and hold a worker
+while they sleep. A bug costs ten short runs before the task moves to the dead-letter queue. Only three worker crashes
+are allowed, because each costs a process. A failure with `Fault.is_final` is never retried.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ ATTEMPTS_MAX = 1_000_000
 AFTER_MAX_S = 366 * 86_400.0
 RULES_MAX = 50
 NAME_CHARS_MAX = 200
-DEATHS = 3  # attempts that may end with their worker's death, unless the policy names TaskDied
-OWN = ""  # the rule of what no other rule names
+DEATHS = 3  # attempts that may end in a worker crash, unless the policy has a rule for TaskDied
+OWN = ""  # name of the default rule
 LATER = "executor.errors.RetryLater"
 LATER_AT_ONCE, LATER_LEAST_S = 10, 1.0
-MISFIT = "executor.errors.WrongArguments"  # no class: nothing was raised by the handler
-FREE_RULES = frozenset({LATER, MISFIT})  # their attempts are not the task's fault
+MISFIT = "executor.errors.WrongArguments"  # not a real class, because the handler was never called
+FREE_RULES = frozenset({LATER, MISFIT})  # attempts under these rules do not count as failures
 
 Named = type[BaseException] | str
 
 
 def class_names(kind: type[BaseException]) -> tuple[str, ...]:
-    """Of it and of what it is made of, most special first, as "module.Class"; those that everything shares are left out."""
+    """Return "module.Class" for a class and its bases, most specific first, without `BaseException` and `object`."""
     return tuple(
         stored_name(f"{each.__module__}.{each.__qualname__}")
         for each in kind.__mro__
@@ -53,14 +53,14 @@ def class_names(kind: type[BaseException]) -> tuple[str, ...]:
 
 
 def stored_name(name: str) -> str:
-    """Of an error class in records, in policies and between processes. Ours are stored without the name of the package that holds all."""
+    """Return an exception class name as used in records, policies and messages: without the "quorate." prefix."""
     return name.removeprefix("quorate.")[:NAME_CHARS_MAX]
 
 
 _DIED = class_names(TaskDied)
 OF_DEATHS = frozenset(
     {*_DIED, *(each.rpartition(".")[2] for each in _DIED)}
-)  # rules under which a worker's death may count
+)  # rules under which a worker crash can be counted
 _TIMED_OUT = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 
@@ -267,7 +267,7 @@ def decide(
 
 
 def _later(after_s: float, count: int) -> Again | GiveUp:
-    """A handler that never stops to ask for it does not keep a worker busy."""
+    """Handle `RetryLater`. Repeated requests get a minimum delay, so that they cannot keep a worker busy."""
     if count >= ATTEMPTS_MAX:
         return GiveUp(why=f"the handler raised RetryLater {count:,} times")
     least_s = 0.0 if count <= LATER_AT_ONCE else LATER_LEAST_S
@@ -275,5 +275,5 @@ def _later(after_s: float, count: int) -> Again | GiveUp:
 
 
 def ceiling_s(rule: Retry, failures: int) -> float:
-    """The longest wait after so many failures."""
+    """Return the maximum retry delay after the given number of failures."""
     return min(rule.cap_s, math.ldexp(rule.base_s, min(failures - 1, 60)))

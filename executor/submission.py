@@ -1,8 +1,8 @@
-"""`submit(function, ...)` without a declaration: which name a function travels under, and the future of its run.
+"""Resolves a function passed to `Executor.submit` to an importable name, and defines the future for its result.
 
-A function is sent as the name of its module and its place in there, never as code: the runner imports it. So it must be importable; what
-is not (a lambda, a function inside a function, a method of an object) is refused with a sentence. A function of the script that the
-program was started with is found by the file of that script, as `multiprocessing` does it.
+A function is sent as its module and qualified name, never as code, and the runner imports it. Lambdas, nested functions
+and bound methods are therefore rejected. A function in the main script is located by the script's path, as in
+`multiprocessing`.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.payload import decode_value
 from quorate.executor.task import Outcome, Status
 
-SCRIPT_MODULE = "__quorate_main__"  # under which a worker process executes the script that is `__main__` here
+SCRIPT_MODULE = "__quorate_main__"  # module name under which a worker process runs the caller's main script
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmittedFunction:
-    """Where a runner finds it; `file`: of the script that is `__main__` here."""
+    """The location of a submitted function. `file` is the path of the main script, if the function is in it."""
 
     name: str
     module: str
@@ -38,7 +38,7 @@ class SubmittedFunction:
 
 
 def locate(function: Callable[..., Any]) -> SubmittedFunction:
-    """Raises HandlerError, in words that say what to do, when no other process could import it."""
+    """Return the importable location of a function. Raises `HandlerError` if another process could not import it."""
     place = getattr(function, "__qualname__", None)
     module = getattr(function, "__module__", None)
     if not callable(function) or not isinstance(place, str) or not isinstance(module, str):

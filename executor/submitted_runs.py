@@ -1,4 +1,4 @@
-"""Runs of submitted functions: each is a task under a negative number, whose outcome goes to its future (shell)."""
+"""Runs submitted functions as tasks with negative `seq` numbers, and passes their outcomes to futures (shell)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,14 @@ LOOK_S = 0.5
 
 
 class SubmittedRuns:
-    """`handlers`: those that runners know. `add`: tells runners of a function that is no handler. `cancel`: as `Executor.cancel`."""
+    """Tracks the runs of submitted functions.
+
+    Args:
+        intake: Receives the tasks.
+        handlers: The handlers that runners have loaded.
+        add: Registers a function that is not one of those handlers.
+        cancel: `Executor.cancel`.
+    """
 
     def __init__(
         self,
@@ -32,12 +39,12 @@ class SubmittedRuns:
     ) -> None:
         self._intake, self._handlers = intake, handlers
         self._add, self._cancel = add, cancel
-        self._seqs = itertools.count(-1, -1)  # offered tasks bring their own, from 0 up
+        self._seqs = itertools.count(-1, -1)  # offered tasks use non-negative numbers
         self._functions: dict[Callable[..., Any], SubmittedFunction] = {}
         self._futures: dict[int, tuple[TaskFuture, Task]] = {}
 
     def locate(self, function: Callable[..., Any]) -> SubmittedFunction:
-        """Raises HandlerError for a function that no other process could import."""
+        """Locate a function, using the cache. Raises `HandlerError` if another process could not import it."""
         return self._functions.get(function) or locate(function)
 
     def submit(
@@ -66,25 +73,25 @@ class SubmittedRuns:
             return False
 
     def _name(self, function: Callable[..., Any], found: SubmittedFunction) -> str:
-        """The handler's name, if the function is one that runners know; else one for the function itself."""
+        """Return the function's handler name if runners have loaded it. Otherwise register it under its own name."""
         if function not in self._functions:
             for name, known in RunnableHandlers().items():
                 if known.function is function and name in self._handlers:
                     return name
-            self._add(found)  # before another thread finds it in `_functions`, and offers a task of it
+            self._add(found)  # must happen before another thread can find it in `_functions` and offer a task
             self._functions[function] = found
         return found.name
 
     def wait(self) -> None:
-        """Until all have ended."""
-        # A function that runs again, as it was lost for no fault of its own, is nowhere for a moment.
+        """Block until all submitted functions have finished or the executor has stopped."""
+        # Wait on the futures, because the intake briefly does not count a lost task that is about to run again.
         while self._futures and self._intake.is_open:
             wait([future for future, _ in tuple(self._futures.values())], LOOK_S)
 
     # On the owner thread.
 
     def sort(self, outcomes: list[Outcome]) -> list[Outcome]:
-        """Outcomes of functions go to their futures; returns the others."""
+        """Pass the outcomes of submitted functions to their futures, and return the other outcomes."""
         if self._futures:
             again = [self._conclude(outcome) for outcome in outcomes if outcome.seq < 0]
             outcomes = [outcome for outcome in outcomes if outcome.seq >= 0]
@@ -92,14 +99,14 @@ class SubmittedRuns:
         return outcomes
 
     def sort_done(self, seqs: list[int]) -> list[int]:
-        """The same for tasks that returned None."""
+        """Do the same as `sort` for the `seq` numbers of tasks that returned `None`."""
         if self._futures:
             self.sort([Outcome(seq, -seq, Status.DONE) for seq in seqs if seq < 0])
             seqs = [seq for seq in seqs if seq >= 0]
         return seqs
 
     def _conclude(self, outcome: Outcome) -> Task | None:
-        """The task, if it is to run once more."""
+        """Complete the outcome's future, or return its task if that was lost and must run again."""
         future, task = self._futures[outcome.seq]
         if outcome.status is Status.LOST and self._intake.is_open:
             return task

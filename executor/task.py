@@ -1,7 +1,7 @@
-"""The values that go in and out of the executor. Nothing here does anything.
+"""The value types of the executor's API.
 
-Tasks, samples and outcomes are named tuples: hundreds of thousands a second are made of them, and a frozen dataclass costs five times
-as much. All else is a frozen dataclass.
+Tasks, samples and outcomes are named tuples, because hundreds of thousands are created per second and a frozen
+dataclass costs five times as much.
 """
 
 from __future__ import annotations

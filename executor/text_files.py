@@ -11,7 +11,11 @@ from pathlib import Path
 
 
 class UnreadableFile(Exception):
-    """The message continues the file's name ("cannot be read: ...") and contains neither the name nor any content."""
+    """A text file cannot be read or decoded.
+
+    The message is written to follow the file's name ("cannot be read: ..."), and contains neither that name nor any
+    content.
+    """
 
 
 def read_text_file(path: Path, *, or_latin_1: bool = False) -> str:

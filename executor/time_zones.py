@@ -1,12 +1,14 @@
 """Carries the IANA time zones of the datetimes in a payload.
 
-The msgpack data holds a datetime as ISO 8601 text with a fixed offset, which is all that Java, C, Go and older Python workers accept. Zone
-names therefore travel beside the data. Inside a Quorate process they are a prefix, so that a payload remains one `bytes` value:
+The msgpack data holds a datetime as ISO 8601 text with a fixed offset, which is all that Java, C, Go and older Python
+workers accept. Zone names therefore travel beside the data. Inside a Quorate process they are a prefix, so that a
+payload remains one `bytes` value:
 
     0xC1, msgpack [[zone, count], ...], the msgpack data
 
-The list covers the datetimes in the order of their appearance, with "" for a fixed offset. No msgpack value starts with 0xC1, and a payload
-without zones has no prefix. Code that passes a payload to another language or release must call `split_zones` first.
+The list covers the datetimes in the order of their appearance, with "" for a fixed offset. No msgpack value starts with
+0xC1, and a payload without zones has no prefix. Code that passes a payload to another language or release must call
+`split_zones` first.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ MARKER = b"\xc1"
 
 
 def split_zones(payload: bytes) -> tuple[bytes, bytes]:
-    """Return the plain msgpack data and the encoded zones, which are empty if there are none. A damaged payload is returned whole."""
+    """Return the plain msgpack data and the encoded zones, which may be empty. A damaged payload is returned whole."""
     if payload[:1] != MARKER:
         return payload, b""
     try:
@@ -54,7 +56,7 @@ def decode_zones(zones: bytes) -> Iterator[str]:
 
 
 def zone_name(moment: datetime) -> str:
-    """Return the IANA name of the zone of `moment`, or "" if arithmetic on it uses a fixed offset, as with `timezone` and pytz."""
+    """Return the IANA name of the zone of `moment`, or "" if it uses a fixed offset, as `timezone` and pytz do."""
     zone = moment.tzinfo
     if type(zone) is timezone:
         return ""

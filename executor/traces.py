@@ -1,8 +1,10 @@
-"""Spans of OpenTelemetry around submits and runs, in programs that use it. Only this file knows the library, and it never loads it first: a
-program without it has no spans, and pays one look into a dictionary.
+"""Creates OpenTelemetry spans around submits and runs.
 
-A span goes from program to program as the W3C text `traceparent`. Names and attributes are those of the semantic conventions for messaging;
-a handler is the destination, a task the message.
+Only this module uses the library, and never imports it before the program has. A program without OpenTelemetry gets no
+spans and pays one dictionary lookup.
+
+Trace context passes between programs as a W3C `traceparent`. Names and attributes follow the semantic conventions for
+messaging, with the handler as the destination and the task as the message.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ def is_loaded() -> bool:
 
 
 def is_recorded() -> bool:
-    """The caller is in a span that is recorded."""
+    """Return whether the current span is recording."""
     if not is_loaded():
         return False
     from opentelemetry import trace
@@ -35,7 +37,7 @@ def is_recorded() -> bool:
 
 
 def traceparent_here(otherwise: str = "") -> str:
-    """Of the span in which the caller is; `otherwise` if it is in none."""
+    """Return the `traceparent` of the current span, or `otherwise` if there is none."""
     if not is_loaded():
         return otherwise
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
@@ -47,7 +49,7 @@ def traceparent_here(otherwise: str = "") -> str:
 
 @contextmanager
 def submit_span(handler: str, attributes: Attributes) -> Iterator[Span]:
-    """Within the caller's. `handler` empty: of several."""
+    """Open a producer span as a child of the current span. `handler` is empty for a submit to several handlers."""
     from opentelemetry import trace
 
     span = trace.get_tracer("quorate").start_span(
@@ -63,8 +65,10 @@ def submit_span(handler: str, attributes: Attributes) -> Iterator[Span]:
 def run_span(
     operation: str, handler: str, traceparent: str, attributes: Attributes, *, is_again: bool
 ) -> Iterator[Span]:
-    """Within that of the submit, wherever that was. `is_again`: an attempt before this one ended; then it is linked to the submit as well,
-    by which viewers show the attempts side by side."""
+    """Open a consumer span as a child of the submit's span.
+
+    A repeated attempt (`is_again`) also gets a link to the submit, so that trace viewers show attempts side by side.
+    """
     from opentelemetry import trace
     from opentelemetry.context import Context
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
@@ -94,7 +98,7 @@ def _common(operation: str, kind: str, handler: str) -> dict[str, str | int]:
 
 @contextmanager
 def _inside(span: Span) -> Iterator[None]:
-    """The library's own way leaves out what is no `Exception`, as a time limit is none."""
+    """Activate a span and record any `BaseException`. OpenTelemetry alone would miss `TimeLimitExceeded`."""
     from opentelemetry import trace
 
     with trace.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
@@ -103,7 +107,7 @@ def _inside(span: Span) -> Iterator[None]:
         except BaseException as error:
             kind = type(error).__qualname__
             fail(span, kind)
-            with suppress(Exception):  # its own code is asked what to say
+            with suppress(Exception):  # the exception's own `__str__` may raise
                 span.record_exception(error)
                 fail(span, kind, str(error))
             raise

@@ -1,6 +1,7 @@
-"""A handler that waits for tasks of its own gives its place to others meanwhile, or such handlers would fill all places and wait for ever.
+"""Lets a handler lend out its worker slot while it waits for other tasks.
 
-`Client.wait` and `result` use it. Outside of a worker it does nothing.
+Otherwise, waiting handlers could fill all slots and deadlock. `Client.wait` and `result` use this module. It has no
+effect outside a worker.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ _here = threading.local()
 
 
 def tell_waiting_by(tell: Callable[[bool], None]) -> None:
-    """In the thread in which handlers run: `tell(True)` when the task there begins to wait for others, `tell(False)` when it goes on."""
+    """Register a callback for this handler thread. It receives `True` when a wait starts and `False` when it ends."""
     _here.tell = tell
 
 
