@@ -2,7 +2,7 @@
 
 - `slots` (W) is the base number of slots, of which `reserve` (R) are kept free of long tasks.
 - `spares` are added while more than W - R long tasks run, which happens when short tasks turn out to be long. They
-restore the reserve immediately. Their number is derived from the running tasks, so a spare ends with its cause.
+  restore the reserve immediately. Their number is derived from the running tasks, so a spare ends with its cause.
 - `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
 
 A `Form.PROCESS` pool has one runner per slot, plus one that is kept warm.
