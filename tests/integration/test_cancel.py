@@ -155,9 +155,11 @@ def test_a_task_of_a_node_that_dies_is_cancelled_when_that_is_sure(ground: Groun
     until(lambda: notes(tmp_path))
     node = handle.status().node
     assert node is not None
+    ground.client.pause("handler:stubborn")  # otherwise the next owner could start it before it is cancelled
     ground.cluster.kill(node)
     others = ",".join(address for name, address in ground.addresses.items() if name != node)
     with Client(others, timeout_s=WITHIN_S) as client:
         assert client.cancel([handle.key])[0].state is CancelState.CANCELLED
+        client.resume("handler:stubborn")
     ground.cluster.start_node(node)
     assert notes(tmp_path) == ["began"]

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import encode_arguments
@@ -117,28 +118,29 @@ class Striker:
 
     @contextmanager
     def at_the_point(self, cell: Cell) -> Iterator[tuple[Held, _Submit]]:
-        """When the leader is to be struck, it is another node that stops: the task of a try that came to the leader just goes on."""
+        """Hold a task at the cell's point. If the leader is to be killed, try new tasks until another node has one."""
+        cluster, is_leader_killed = self._cluster, cell.fault is Fault.LEADER_KILLED
         for _ in range(TRIES_MAX):
-            leader = self._cluster.leader() if cell.fault is Fault.LEADER_KILLED else ""
-            allowed = [name for name in NAMES if name != leader]
-            with self._cluster.client_of(allowed) as client:
-                submit = self._submit(cell, client, allowed)
-                held = self._cluster.desk.await_held(REACHED_S)
-                if held is not None:
-                    try:
+            leader = cluster.leader() if is_leader_killed else ""
+            with cluster.client_of([name for name in NAMES if name != leader]) as client:
+                submit = self._submit(cell, client)
+                held = cluster.desk.await_held(REACHED_S)
+                try:
+                    if held is not None and not (is_leader_killed and held.report.node == cluster.leader()):
                         yield held, submit
-                    finally:
+                        return
+                finally:
+                    if held is not None:
                         held.let_go()
-                        self._cluster.stop_nowhere()
-                    return
-                self._cluster.stop_nowhere()
+                    cluster.stop_nowhere()
                 submit.join()
-                self._cluster.start_missing()
+                cluster.start_missing()
         raise NotReached(f"{cell.name}: {TRIES_MAX} tasks did not come there")
 
-    def _submit(self, cell: Cell, client: Client, allowed: list[str]) -> _Submit:
+    def _submit(self, cell: Cell, client: Client) -> _Submit:
         cluster, point = self._cluster, cell.point
-        key = ANY_KEY if point.name == "reserved" else client.reserve(1)[0]
+        # Skipping a whole group of keys puts each task in another partition than the last.
+        key = ANY_KEY if point.name == "reserved" else client.reserve(TASKS_TOGETHER)[0]
         submit = _Submit(client=client, task=self._task(cell, key), key=key)
         if point.course in (Course.RECOVERY, Course.DOUBT):
             cluster.stop_at(FIRST_STOP, key, NAMES)
@@ -149,9 +151,9 @@ class Striker:
             cluster.kill([first.report.node])
             first.let_go()
             cluster.start(first.report.node)
-            cluster.stop_at(point.name, key, allowed)
+            cluster.stop_at(point.name, key, NAMES)
         else:
-            cluster.stop_at(point.name, key, allowed)
+            cluster.stop_at(point.name, key, NAMES)
             submit.start()
         return submit
 
