@@ -90,7 +90,7 @@ class Claims:
         return [claim for key in self._rows.within(bounds) if (claim := self.get(key)) is not None]
 
     def drop(self, claims: Sequence[Claim]) -> None:
-        """Remove the claims of keys that are being marked as executed. The claims must be sorted by key."""
+        """Remove claims, sorted by key, after their keys have been marked as executed."""
         if claims:
             self._rows.change([(claim.key, None) for claim in claims])
             for claim in claims:
@@ -107,7 +107,7 @@ class Claims:
         return self._rows.get_all(keys)
 
     def finish(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
-        """Remove these rows, sorted by key, as their keys are marked. Return the few claims that had any flag set."""
+        """Remove these rows, sorted by key, after their keys have been marked. Return the claims that had a flag set."""
         held: dict[int, int] = {}
         more: list[Claim] = []
         for key, row in rows:
@@ -239,8 +239,8 @@ class Claims:
         keys = encode_runs(claim.key for claim in doubted)
         match decision:
             case Decision.EXECUTED:
-                self.drop(doubted)
                 self._executed.mark(split(list(accumulate(keys))), Outcome.DONE)
+                self.drop(doubted)
             case Decision.RETRY:
                 retried = [
                     claim._replace(state=ClaimState.RELEASED, disturbed=False, resolved=True) for claim in doubted

@@ -3,6 +3,9 @@
 A mark from a closed session is *late*. It is accepted unless the key has been claimed again since. In that case the
 mark is *overtaken*: the key stays unmarked, because the new holder's check decides, and the ledger records a possible
 double effect.
+
+A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
+must find one of the two.
 """
 
 from __future__ import annotations
@@ -108,8 +111,8 @@ class Marks:
             bounds = _less(bounds, overtaken)
             entries = [entry for entry in entries if entry.session == session]
         keys = split(bounds)
-        self._claims.drop(entries)
         already = self._executed.mark(keys, outcome)
+        self._claims.drop(entries)
         self._record([DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken])
         fresh = without(keys, already) if late else {}
         return [encode_runs(listed(fresh)), encode_runs(listed(already)), encode_runs(overtaken)]
@@ -124,7 +127,7 @@ class Marks:
         if first:
             others = [key for key in keys if not has(first, key)] if count(first) < len(keys) else []
             answer = self._execute_others(session, outcome, others, [1] * len(others), time_ms)
-            self._executed.mark(first, outcome)  # before the claim is removed, so that one of the two always exists
+            self._executed.mark(first, outcome)
             self._claims.finish_first(session, first)
             return answer
         return self._execute_others(session, outcome, keys, attempts, time_ms)
@@ -165,9 +168,9 @@ class Marks:
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
         fresh = encode_runs([*free, *(key for key, _ in marked)])
+        self._executed.mark(split(list(accumulate(fresh))), outcome)
         more = self._claims.finish(marked)
         self._remember([entry for entry in more if entry.disturbed or entry.resolved])
-        self._executed.mark(split(list(accumulate(fresh))), outcome)
         self._record(doubles)
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
@@ -187,8 +190,8 @@ class Marks:
             else:
                 cancelled.append(key)
                 answers += (CancelKind.CANCELLED, 0)
-        self._claims.drop([entries[key] for key in cancelled if key in entries])
         self._executed.mark(split(list(accumulate(encode_runs(cancelled)))), Outcome.CANCELLED)
+        self._claims.drop([entries[key] for key in cancelled if key in entries])
         return answers
 
     def _record(self, doubles: list[DoubleEffect]) -> None:

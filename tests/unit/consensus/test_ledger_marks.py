@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+from typing import Any
+
 import msgpack
 import pytest
 
@@ -10,7 +13,7 @@ from quorate.consensus.ledger.claim import Decision
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import DOUBLE_EFFECTS_KEPT, WINNERS_KEPT, CancelKind, DoubleEffect
 from quorate.consensus.ledger.sharded_bitmap import split
-from quorate.consensus.operations import CancelAnswer, ExecuteAnswer
+from quorate.consensus.operations import CancelAnswer, ExecuteAnswer, Operation
 from tests.ledger_driver import Driver, Refusal
 
 pytestmark = pytest.mark.unit
@@ -154,3 +157,31 @@ def test_only_what_nobody_has_claimed_is_cancelled(ledger: Driver) -> None:
     assert [ledger.machine.executed.outcome(key) for key in (3, 4)] == [Outcome.CANCELLED] * 2
     with pytest.raises(Refusal, match="never"):
         ledger.do(operations.cancel([100_001]))
+
+
+@pytest.mark.parametrize(
+    ("before", "ending"),
+    [
+        ([], operations.execute([5])),
+        ([], operations.execute([(5, 1)])),
+        ([operations.fail([(5, 1)]), operations.claim([(5, 1)])], operations.execute([(5, 2)])),
+        ([operations.fail([(5, 1)])], operations.cancel([5])),
+        ([operations.doubt([5], "unknown")], operations.resolve([5], Decision.EXECUTED)),
+    ],
+    ids=["unclaimed", "first attempt", "later attempt", "cancel", "resolve"],
+)
+def test_another_thread_always_sees_a_claim_or_a_mark(
+    ledger: Driver, before: list[Operation[Any]], ending: Operation[Any]
+) -> None:
+    """The dispatcher starts a key without a claim if it sees neither, and the Raft thread can be paused anywhere."""
+    session, machine = ledger.open("a"), ledger.machine
+    for operation in (operations.claim([(5, 0)]), *before):
+        ledger.do(operation, session)
+    seen: set[bool] = set()
+    sys.setprofile(lambda *_: seen.add(machine.claims.read([5]) != [None] or bool(machine.executed.found([5]))))
+    try:
+        ledger.do(ending, session)
+    finally:
+        sys.setprofile(None)
+    assert 5 in machine.executed
+    assert seen == {True}
