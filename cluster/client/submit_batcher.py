@@ -100,17 +100,14 @@ class SubmitBatcher:
     def _carry(self, mine: _Caller) -> None:
         with self._lock:  # batch from the end: `mine` was the newest caller when it became the carrier
             batch, self._waiting = self._waiting[-GATHERED_TASKS_MAX:], self._waiting[:-GATHERED_TASKS_MAX]
-        cut_short = Submitted(
-            key=0, error="the request that contained this task was interrupted: submit again", code="unavailable"
-        )
-        answers: Sequence[Submitted] = [cut_short] * len(batch)
+        answers: Sequence[Submitted] = ()
         try:
             left_s = max(0.0, mine.until - time.monotonic())
             answers = self._send([caller.task for caller in batch], left_s, lambda keys: _note_keys(batch, keys))
         except QuorateError as error:
             answers = [answer_of_error(error)] * len(batch)
         finally:
-            for caller, answer in zip(batch, answers, strict=True):
+            for caller, answer in zip(batch, answers or map(_interrupted, batch), strict=True):
                 caller.answer = answer
             with self._lock:
                 appointed = self._appoint()
@@ -181,6 +178,12 @@ class AsyncSubmitBatcher:
 def _note_keys(batch: Sequence[_Caller | _AsyncCaller], keys: Sequence[int]) -> None:
     for caller, key in zip(batch, keys, strict=True):
         caller.key = key
+
+
+def _interrupted(caller: _Caller) -> Submitted:
+    """Return the answer for a task whose carrier was interrupted. It has the key, because the task may be stored."""
+    error = "the request that contained this task was interrupted: submit again"
+    return Submitted(key=caller.key, error=error, code="unavailable")
 
 
 def _too_late(key: int) -> Submitted:

@@ -209,6 +209,7 @@ def test_a_carrier_that_is_interrupted_leaves_nobody_waiting(wire: Wire, callers
     assert sum(isinstance(one, KeyboardInterrupt) for one in told) == 1
     [other] = [one for one in told if isinstance(one, Submitted)]
     assert other.code == "unavailable"
+    assert callers.answers.get(other.key) is other, "it needs its key to submit again without a duplicate"
     callers.submit(5)
     wire.may_end.release()
     callers.join()
