@@ -82,7 +82,7 @@ class Feeds:
     async def stream(self, names: Sequence[str], visitor: Visitor) -> AsyncIterator[str]:
         """Yield server-sent events, each named after its part, until the reader disconnects."""
         self._readers += 1
-        feeds = {name: self._join(name, visitor) for name in names}
+        feeds = {name: self._join(name, visitor) for name in dict.fromkeys(names)}
         try:
             sent: dict[str, str] = {}
             while not self._is_closed:

@@ -160,7 +160,7 @@ LISTS: Mapping[str, Callable[[AsyncClient, Asked], Awaitable[Json]]] = {
 
 def key_of(text: str) -> int:
     """Parse a task key. Raises `Refused`."""
-    if not (text.isascii() and text.isdecimal() and 0 < int(text[:20]) < 2**63):
+    if not (text.isascii() and text.isdecimal() and len(text) <= 20 and 0 < int(text) < 2**63):
         raise Refused(f"{text[:30]!r} is not a task key: keys are positive integers")
     return int(text)
 

@@ -47,7 +47,7 @@ class StateHashes:
             if own is None or len(set(told.values())) < 2:
                 continue
             counts = Counter(state_hash for node, state_hash in told.items() if node in group)
-            common, count = counts.most_common(1)[0]
+            common, count = counts.most_common(1)[0] if counts else (own, 0)
             if common != own and is_majority(count, group):
                 return (
                     f"the state of {self._node} at entry {index} differs from that of {count} of {len(group)} "

@@ -80,13 +80,18 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
                 retry=Retry(never=(ServiceRefused,)),
                 **{"timeout_s": TIMEOUT_S, **_read_options(options)},
             )
-            authorization = os.environ.get(_SETTING + re.sub(r"\W", "_", name).upper())
+            authorization = os.environ.get(_setting_of(name))
             service = HttpService(name, url, authorization, timeout_s=declaration.timeout_s or TIMEOUT_S)
         except HandlerError as error:
             # The message omits the URL, which may contain a password or an API key.
             raise HandlerLoadError(f"HTTP service {name!r}: {error}") from None
         found[name] = RegisteredHandler(declaration=declaration, function=service, signature=None, wants_context=True)
     return found
+
+
+def _setting_of(service: str) -> str:
+    """Return the name of the environment variable with a service's authorization."""
+    return _SETTING + re.sub(r"\W", "_", service).upper()
 
 
 def _read_options(text: str) -> dict[str, Any]:
@@ -106,14 +111,18 @@ class HttpService:
     """The handler function for one service. Many tasks can call it concurrently."""
 
     def __init__(self, name: str, url: str, authorization: str | None = None, *, timeout_s: float = TIMEOUT_S) -> None:
-        parts = urlsplit(url)
+        try:
+            parts = urlsplit(url)
+            port = parts.port
+        except ValueError:
+            raise HandlerError("the URL has an invalid host or port") from None
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise HandlerError("expected NAME=URL, with an http or https URL")
         if "@" in parts.netloc:
-            raise HandlerError(f"the URL must not contain credentials; set {_SETTING}{name.upper()} instead")
+            raise HandlerError(f"the URL must not contain credentials; set {_setting_of(name)} instead")
         self._shown = f"{parts.scheme}://{parts.netloc}{parts.path}"
         tls = ssl.create_default_context() if parts.scheme == "https" else None
-        port = parts.port or (80 if tls is None else 443)
+        port = port or (80 if tls is None else 443)
         self._connections = Connections(parts.hostname, port, tls, body_bytes_max=BODY_BYTES_MAX)
         head = [
             f"POST {parts.path or '/'}{'?' if parts.query else ''}{parts.query} HTTP/1.1",

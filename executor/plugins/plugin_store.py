@@ -139,7 +139,7 @@ def _required(code: Path) -> list[str]:
         requirement
         for metadata in code.glob("*.dist-info/METADATA")
         for requirement in Parser().parsestr(metadata.read_text(encoding="utf-8")).get_all("Requires-Dist", [])
-        if "extra ==" not in requirement and not re.match(r"quorate\b", requirement, re.IGNORECASE)
+        if "extra ==" not in requirement and not re.match(r"quorate(?![\w.-])", requirement, re.IGNORECASE)
     ]
 
 

@@ -201,7 +201,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
         result = encode_value([end.answer[:TEXT_CHARS_MAX], end.why[:TEXT_CHARS_MAX]])
     if result is not None and len(result) > PAYLOAD_BYTES_MAX:
         result = encode_lost(f"the result has more than {PAYLOAD_BYTES_MAX} bytes; return a reference to the data")
-    elif status is None:  # the worker is newer than this node, or faulty
+    if status is None:  # the worker is newer than this node, or faulty
         status, error = (Status.FAILED.value, f"the worker reported an unknown task status: {end.status}")
     elif status == Status.FAILED.value:
         error = error or "the worker gave no reason"

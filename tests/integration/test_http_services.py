@@ -156,6 +156,8 @@ def test_an_answer_without_a_body_is_no_result(desk: Desk) -> None:
     ("url", "why"),
     [
         ("ftp://pay.example/secret", "expected NAME=URL"),
+        ("https://pay.example:99999/secret", "invalid host or port"),
+        ("https://[pay.example/secret", "invalid host or port"),
         ("https://pay.example/secret place", "write a space as %20"),
         ("https://straße.example/secret", "xn--.."),
         ("https://me:secret@pay.example/", "the URL must not contain credentials"),

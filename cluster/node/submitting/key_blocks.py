@@ -49,7 +49,7 @@ class KeyBlocks:
         return drawn
 
     def _refill(self, wanted: int, timeout_s: float) -> None:
-        ahead, self._next = self._next, None
+        ahead, self._next, deadline = self._next, None, time.monotonic() + timeout_s
         if ahead is not None:
             try:
                 self._free.append(ahead.result(timeout_s))
@@ -57,5 +57,6 @@ class KeyBlocks:
                 return
             except (ConsensusError, TimeoutError):
                 pass  # that block's keys may be skipped, but they are never reused
+            timeout_s = max(0.0, deadline - time.monotonic())
         self._block_keys = min(max(self._block_keys, wanted), BLOCK_KEYS_MAX)
         self._free.append(self._keys.reserve(max(self._block_keys, wanted), timeout_s=timeout_s))

@@ -63,3 +63,15 @@ def test_a_part_that_fails_says_so_and_goes_on() -> None:
         assert [told async for told in reader][1:] == []
 
     played(make, story)
+
+
+def test_a_part_that_is_named_twice_stops_when_its_reader_leaves() -> None:
+    async def make(_visitor: Visitor) -> Json:
+        return {}
+
+    async def story(feeds: Feeds) -> None:
+        reader = feeds.stream(["lanes", "lanes"], ANN)
+        assert "data: " in await anext(reader)
+        await reader.aclose()  # type: ignore[attr-defined]
+
+    played(make, story)

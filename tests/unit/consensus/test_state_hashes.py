@@ -42,3 +42,7 @@ def test_values_at_different_entries_are_not_compared_and_memory_is_bounded() ->
     assert own.verdict(GROUP) is None
     assert len(own._told) <= 64
     assert [index for index, _ in own.recent()] == sorted(index for index, _ in own.recent())
+
+
+def test_a_node_that_knows_no_members_yet_reaches_no_verdict() -> None:
+    assert watch("a", b"x", b=b"y").verdict(()) is None

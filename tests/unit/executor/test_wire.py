@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerError, Lane, Retry, Status, Task
-from quorate.executor.payload import lost_value
+from quorate.executor.payload import PAYLOAD_BYTES_MAX, lost_value
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers.wire import as_messages, handler_terms, read_ends, read_handlers, run_message
 from quorate.executor.runners.messages import TasksDone, TasksEnded, TasksRecalled, parse_message
@@ -98,3 +98,8 @@ def test_whatever_a_worker_says_of_an_end_can_be_read() -> None:
     assert "more than 900000 bytes" in (lost_value(rows[2][2]) or "")
     assert len(rows[3][3]) <= 2_000
     assert rows[5][7][1] is None
+
+
+def test_an_oversized_result_does_not_hide_an_unknown_status() -> None:
+    [row] = read_ends([pb.TaskEnd(number=1, status=99, result=bytes(PAYLOAD_BYTES_MAX + 1))])
+    assert row[1] == Status.FAILED.value
