@@ -18,6 +18,7 @@ from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 from quorate.executor import encode_arguments
 from tests.integration import queued_handlers
 from tests.integration.logged_tasks import task_record
+from tests.integration.spread_submits import submit_spread
 from tests.integration.test_steering import owned, until
 
 WITHIN_S = 60.0
@@ -86,8 +87,9 @@ class QueuedCluster:
         self._await_limits()
 
     def submit(self, handler: str, count: int, options: Any = None, **arguments: object) -> list[int]:
+        """Submit tasks, divided evenly among the partitions, and return their keys."""
         calls = [{"log": str(self.log), **arguments}] * count
-        return list(self.client.submit_many(handler, calls, **(options or {})).keys)
+        return list(submit_spread(self.client, handler, calls, **(options or {})).keys)
 
     def store(self, handler: str, keys: Sequence[int], **options: object) -> None:
         """Write tasks to Kafka directly, as a node would have that accepted them earlier."""

@@ -12,6 +12,7 @@ from quorate.cluster.local.cluster_file import is_running, read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import TaskState, TaskStatus
+from tests.integration.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -29,7 +30,7 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
     try:
         with Client(node["api"], timeout_s=60) as client:
             # A partition's first records are claimed, and their first death may be counted twice (life-of-a-task.md).
-            client.submit_many("nothing", [()] * 1000).wait(60)
+            submit_spread(client, "nothing", [()] * 1000).wait(60)
             others = client.submit_many("innocent", [(str(tmp_path), number) for number in range(INNOCENT)])
             poison = client.submit("kills_its_node", str(tmp_path)).key
             (tmp_path / "submitted").touch()

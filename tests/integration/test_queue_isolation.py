@@ -27,7 +27,7 @@ from tests.integration.test_steering import until
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
 BACKLOG = 7_000
-PROBES = 24  # consecutive keys, so that they fall into several partitions
+PROBES = 24  # several for each partition
 PAYLOAD = os.urandom(500_000)
 
 

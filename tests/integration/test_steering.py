@@ -20,6 +20,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.topics import PARTITIONS
+from tests.integration.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -65,7 +66,7 @@ class Steered:
         until(lambda: [len(owned(log)) for log in self.logs] == [PARTITIONS // 3] * 3, "the partitions are shared")
 
     def submit(self, handler: str, count: int = TASKS) -> list[int]:
-        handles = self.client.submit_many(handler, [(str(self.effects),)] * count)
+        handles = submit_spread(self.client, handler, [(str(self.effects),)] * count)
         return [handle.key for handle in handles]
 
     def runs(self, keys: Sequence[int]) -> list[int]:
@@ -323,7 +324,7 @@ def test_any_node_tells_how_far_a_task_is_and_what_it_wrote(steered: Steered, tm
 
 def test_too_much_work_in_a_lane_is_refused_with_a_time_to_come_back(steered: Steered) -> None:
     # Given: a mean of half a second is measured
-    warm = steered.client.submit_many("takes_long", [(0.5,)] * 6)
+    warm = submit_spread(steered.client, "takes_long", [(0.5,)] * 6)
     steered.client.wait([handle.key for handle in warm], WITHIN_S)
     steered.client.set_limit("max-backlog-s", 2)
     # When
@@ -353,7 +354,7 @@ def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_
     # Given three nodes and a handler of which two may run in the whole cluster
     view = steered.client.set_limit("total:together", 2)
     assert ("total:together", 2) in [(one.subject, one.value) for one in view.numbers]
-    handles = steered.client.submit_many("together", [(str(tmp_path),)] * 120)
+    handles = submit_spread(steered.client, "together", [(str(tmp_path),)] * 120)
     counts = tmp_path / "counts"
     until(lambda: counts.exists() and len(counts.read_text().split()) > 30, "it runs")
     # When a node is killed in the middle of it, and comes back
@@ -413,7 +414,7 @@ def range_of(count: int) -> list[tuple[int]]:
 def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, tmp_path: Path) -> None:
     """No run has ended, so only the node that runs one knows its lane."""
     gate = tmp_path / "gate"
-    keys = [handle.key for handle in steered.client.submit_many("turns_out_long", [(str(gate),)] * 30)]
+    keys = [handle.key for handle in submit_spread(steered.client, "turns_out_long", [(str(gate),)] * 30)]
 
     def is_told() -> bool:
         return any(

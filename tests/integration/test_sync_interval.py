@@ -18,6 +18,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.topics import PARTITIONS, tasks_topic
+from tests.integration.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -73,7 +74,7 @@ def test_what_was_done_is_committed_behind_a_flush_and_known_after_all_nodes_wer
             keys = [
                 handle.key
                 for handler in ("once", "at_least_once", "at_most_once")
-                for handle in client.submit_many(handler, calls)
+                for handle in submit_spread(client, handler, calls)
             ]
             client.wait(keys, WITHIN_S)
             # Then

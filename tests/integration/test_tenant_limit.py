@@ -10,6 +10,7 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.integration.spread_submits import submit_spread
 from tests.integration.test_steering import codes, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -40,12 +41,12 @@ def test_one_at_a_time_for_each_tenant_also_while_a_node_is_killed(cluster: Loca
         for folder in (*folders, flooded):
             folder.mkdir()
         # When: one of them submits much that cannot end yet, and then the others
-        flood = client.options(tenant="flooded").submit_many("together_until", [(str(flooded), str(gate))] * FLOOD)
+        flood = submit_spread(client, "together_until", [(str(flooded), str(gate))] * FLOOD, tenant="flooded")
         tasks = [
             handle
             for folder in folders
-            for handle in client.options(tenant=folder.name).submit_many(
-                "together_until", [(str(folder), str(folder))] * TASKS
+            for handle in submit_spread(
+                client, "together_until", [(str(folder), str(folder))] * TASKS, tenant=folder.name
             )
         ]
         cluster.kill(nodes[1]["name"])
