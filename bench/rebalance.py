@@ -10,7 +10,7 @@ import os
 import signal
 import threading
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +21,7 @@ from bench.measurement import bench_options, figure, tell
 from bench.open_loop import Sent, open_loop
 from bench.running_cluster import FLOOD_HANDLERS, Running, running_cluster
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 
 NODES, VOTERS = 4, 3
 RATE = 200
@@ -38,16 +39,21 @@ FULL, QUICK = Plan(rounds=5, watched_s=10.0), Plan(rounds=1, watched_s=8.0)
 
 
 def measure(running: Running, directory: Path, plan: Plan, values: Mapping[str, list[float]]) -> None:
-    *stay, moving = running.nodes
+    moving, *stay = running.nodes  # a voter, because only voters own partitions
     with Client(",".join(str(node["api"]) for node in stay)) as client:  # it must not lose the node that it submits to
         load(client, directory / "warm", RATE, WARM_S)
         file, seconds = directory / "moments", 3 * plan.watched_s
         sent: list[Sent] = []
+        # Consecutive keys would stay in one partition for over a second, and could miss the handover.
+        blocks = [client.reserve(TASKS_TOGETHER) for _ in range(round(RATE * seconds) // TASKS_TOGETHER + 1)]
+        keys = deque(key for row in zip(*blocks, strict=True) for key in row)
 
         def submit_all() -> None:
             sent.append(
                 open_loop(
-                    lambda _due: client.submit("note_start", time.monotonic_ns(), str(file)),
+                    lambda _due: client.options(key=keys.popleft()).submit(
+                        "note_start", time.monotonic_ns(), str(file)
+                    ),
                     per_s=RATE,
                     seconds=seconds,
                     threads=THREADS,
