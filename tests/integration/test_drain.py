@@ -16,7 +16,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
-from tests.integration.spread_tasks import submit_spread
+from tests.integration.spread_submits import submit_spread
 from tests.integration.test_steering import owned, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -63,13 +63,13 @@ def test_a_drained_leader_ends_what_it_runs_and_takes_nothing_until_that_is_undo
         return [len((effects / str(key)).read_bytes().splitlines()) for key in keys]
 
     def submit() -> list[int]:
-        return submit_spread(client, "free", [(str(effects),)] * TASKS)
+        return list(submit_spread(client, "free", [(str(effects),)] * TASKS).keys)
 
     # Given
     client.wait(submit(), WITHIN_S)
     logs = [Path(node["data_dir"]) / "node.log" for node in cluster.describe()["nodes"]]
     until(lambda: all(len(owned(log)) == PARTITIONS // 3 for log in logs), "the partitions are shared", WITHIN_S)
-    long = submit_spread(client, "gated", [(str(effects), str(gate))] * LONG_TASKS)
+    long = list(submit_spread(client, "gated", [(str(effects), str(gate))] * LONG_TASKS).keys)
     until(lambda: all((effects / str(key)).exists() for key in long), "all long tasks run", WITHIN_S)
     leader = next(one for one in client.nodes() if one.is_leader)
     api = ",".join(one.api for one in client.nodes())

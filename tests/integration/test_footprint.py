@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
-from tests.integration.spread_tasks import submit_spread
+from tests.integration.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -38,7 +38,7 @@ def test_idle_nodes_stay_within_their_partitions_connections_and_threads(
     nodes = cluster.up()["nodes"]
     try:
         with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
-            client.wait(submit_spread(client, "doubled", [(number,) for number in range(200)]), WITHIN_S)
+            submit_spread(client, "doubled", [(number,) for number in range(200)]).wait(WITHIN_S)
             processes, deadline = [psutil.Process(node["pid"]) for node in nodes], time.monotonic() + WITHIN_S
             while True:
                 used = [usage(process, kafka) for process in processes]

@@ -13,7 +13,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration import steered_handlers
-from tests.integration.spread_tasks import submit_spread
+from tests.integration.spread_submits import submit_spread
 from tests.integration.test_steering import codes, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
@@ -51,7 +51,7 @@ class Left:
             self.client.resume(f"handler:{name}")
 
     def submit(self, name: str) -> list[int]:
-        return submit_spread(self.client, name, [(str(self.effects),)] * TASKS)
+        return list(submit_spread(self.client, name, [(str(self.effects),)] * TASKS).keys)
 
     def waiting(self, api: str) -> dict[str, int] | None:
         """As this node knows it; None while it does not know all."""
