@@ -1,1 +1,1 @@
-"""What a sceptic runs first: faults on a cluster of this machine while it works, and judges that ask witnesses outside of it."""
+"""Implements `quorate chaos`: injects faults into a local cluster under load and checks the tasks' external effects."""

@@ -1,7 +1,8 @@
-"""The accounts of a run, and the transfers between them: an SQLite file, or tables on a PostgreSQL server that the user names (shell).
+"""Stores the accounts and transfers of a chaos run, in an SQLite file or on the user's PostgreSQL server (shell).
 
-On a server they stand in a schema of their own, which goes when the run is over. An *address* is what `connect` takes: workers find it in
-their environment. Statements are plain enough for both, with numbers written into them, as each driver has its own marks for parameters.
+On a server, the tables are in a temporary schema that is dropped after the run. An *address* is the argument of
+`connect`; workers read it from their environment. Numbers are formatted into the SQL because the two drivers use
+different parameter placeholders.
 """
 
 from __future__ import annotations
@@ -29,20 +30,26 @@ TABLES = (
 
 
 def connect(address: str) -> Any:
-    """A DB-API connection of the caller's."""
+    """Open a DB-API connection, which the caller must close."""
     if address.startswith("file:"):
         return sqlite3.connect(address, uri=True, timeout=BUSY_S)
     return _psycopg().connect(address)
 
 
 def sqlite_address(path: Path) -> str:
-    """mode=rw: a file that is not there is an error, and no new, empty data base that says "not done"."""
+    """Return the address of an existing file.
+
+    Without `mode=rw`, a missing file would become an empty database in which a check finds no effect.
+    """
     return f"{path.as_uri()}?mode=rw"
 
 
 @contextmanager
 def open_bank(path: Path, database: str) -> Generator[str, None, None]:
-    """The address of new accounts: in the file `path`, or on the server of the URL `database`. Raises `SettingsError`."""
+    """Create the accounts and yield their address. Raises `SettingsError`.
+
+    They are stored on the server with the URL `database`, or in the file `path` if that is empty.
+    """
     if not database:
         make_file(path)
         yield sqlite_address(path)
@@ -62,7 +69,7 @@ def open_bank(path: Path, database: str) -> Generator[str, None, None]:
 
 
 def _address_of(database: str, schema: str) -> str:
-    """Raises `SettingsError`, without a word of what was given: a password may stand in it."""
+    """Return the address of `schema`. Raises `SettingsError`, which omits the URL as it may contain a password."""
     psycopg = _psycopg()
     try:
         if not database.startswith(SCHEMES):
@@ -86,7 +93,7 @@ def _remove(address: str, schema: str) -> None:
 
 
 def make_file(path: Path, balances: dict[int, int] | None = None, transfers: Iterable[Transfer] = ()) -> None:
-    """A new SQLite file with these accounts. Default: as they are at the start."""
+    """Create an SQLite file with these balances and transfers. By default all accounts have their opening balance."""
     rows = dict.fromkeys(range(ACCOUNTS), OPENING_CENTS) if balances is None else balances
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA journal_mode=WAL")
@@ -104,8 +111,11 @@ def _fill(connection: Any, balances: Iterable[tuple[int, int]], transfers: Itera
 
 
 def transfer(connection: Any, one: Transfer) -> None:
-    """In the transaction of the connection. Both accounts are locked in one order, whichever way the money goes. The table of transfers has
-    no unique column: a second one would be seen."""
+    """Perform a transfer in the connection's current transaction.
+
+    Accounts are locked in ascending order to avoid deadlocks. The table of transfers has no unique column, so that a
+    duplicate transfer is recorded and can be detected.
+    """
     _insert(connection, one)
     for account, cents in sorted([(one.source, -one.cents), (one.target, one.cents)]):
         connection.execute(f"UPDATE accounts SET cents = cents + {cents} WHERE account = {account}")
@@ -117,19 +127,19 @@ def _insert(connection: Any, one: Transfer) -> None:
 
 
 def read_bank(address: str) -> tuple[dict[int, int], list[Transfer]]:
-    """Balances and transfers, when nobody writes any more. Raises `Unavailable`."""
+    """Return the balances and transfers. Call it after all writers have stopped. Raises `Unavailable`."""
     try:
         with closing(connect(address)) as connection:
             balances = dict(connection.execute("SELECT account, cents FROM accounts").fetchall())
             rows = connection.execute("SELECT number, key, at_s, source, target, cents FROM transfers ORDER BY at_s")
             names = ("number", "key", "at_s", "source", "target", "cents")
             return balances, [Transfer(**dict(zip(names, row, strict=True))) for row in rows.fetchall()]
-    except Exception as error:  # of either driver
+    except Exception as error:  # the two drivers share no exception class
         raise Unavailable(f"the test accounts could not be read: {_words(error)}") from error
 
 
 def shown(url: str) -> str:
-    """The URL without a password."""
+    """Return the URL without its password."""
     return re.sub(r"(//[^:/@]*):[^/]*@|[?&]\w*password=[^&#]*", lambda found: f"{found[1]}@" if found[1] else "", url)
 
 

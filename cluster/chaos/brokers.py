@@ -1,7 +1,7 @@
-"""Kafka in a run: one broker, or several of which one may die with its last moments (shell).
+"""Runs the Kafka brokers of a chaos run and injects their faults (shell).
 
-The first is also the controller, which chooses who leads when another is gone. A submit counts with `--acks 1` when one broker has it. So
-one that dies while the others stand still takes what came to it meanwhile along, and its successor begins without that.
+The first broker is also the controller, which elects partition leaders. With `--acks 1`, a submit succeeds once one
+broker has the record. A broker that dies while the others are paused therefore loses its unreplicated records.
 """
 
 from __future__ import annotations
@@ -20,14 +20,15 @@ from quorate.cluster.local.process_ends import send
 OF_SEVERAL = {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
-    # Else Kafka moves leaders back every five minutes. That loses the tail of acks=1 too, at moments which no judge knows.
+    # Otherwise Kafka moves leadership back every five minutes. That also loses records written with acks=1, at times
+    # that the checkers do not know.
     "auto.leader.rebalance.enable": "false",
 }
-TAIL_S = 0.5  # below what makes the controller take a broker for dead
+TAIL_S = 0.5  # shorter than the controller's timeout for a broker
 
 
 class Brokers:
-    """`ways`: names of listeners, which each broker has at `dialled_at`."""
+    """The brokers of a run. Each has one listener per name in `ways`, advertised at the host `dialled_at`."""
 
     def __init__(self, folder: Path, count: int, ways: Sequence[str], dialled_at: str) -> None:
         listeners = dict.fromkeys(ways, "PLAINTEXT")
@@ -54,7 +55,7 @@ class Brokers:
         return [broker.address_of(way) for broker in self._all]
 
     def start(self) -> None:
-        """Those that do not run. Raises `BrokerError`."""
+        """Start the brokers that are not running. Raises `BrokerError`."""
         for broker in self._all:
             broker.start()
 
@@ -69,7 +70,7 @@ class Brokers:
         _signal(self._first, number)
 
     def kill_with_tail(self) -> None:
-        """One of the others; nobody has what came to it in its last moments."""
+        """Kill a broker other than the controller, pausing the rest so that its last records are not replicated."""
         dying = random.choice(self._others)
         still = [broker for broker in self._all if broker is not dying]
         try:

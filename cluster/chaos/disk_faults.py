@@ -1,4 +1,4 @@
-"""Faults of what the ledger of a node is written to: it fails, turns read-only, is lost, rots, is full or slow (shell)."""
+"""Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow (shell)."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from quorate.cluster.chaos.faults import AT_ONCE, DOWN_S, NO_RESTARTS, PAUSED_S,
 from quorate.cluster.chaos.plan import Maintenance, Target
 from quorate.cluster.chaos.site import Site
 
-ALL_VOTES_NEEDED = ()  # of a group with one member less, a lost ledger may be no minority
+ALL_VOTES_NEEDED = ()  # no maintenance: with one member removed, the lost ledgers might not be a minority
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailDisk:
-    """A limit on the size of its files lets the kernel refuse what the node writes into its ledger. It ends by itself then, and
-    starts again on a disk that works."""
+    """Makes ledger writes fail with a file size limit. The node must exit, and is restarted without the limit."""
 
     name: str
     target: Target = Target.NODE
@@ -36,8 +35,10 @@ class FailDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RefuseWrites:
-    """Writes of the ledger end with `write_errno`, or only its flushes with `flush_errno`: then what was written may be there or not. The
-    node ends by itself, and starts again on a disk that works."""
+    """Makes ledger writes fail with `write_errno`, or flushes with `flush_errno`.
+
+    After a failed flush, the data may or may not be stored. The node must exit, and is restarted on a working disk.
+    """
 
     name: str
     write_errno: int = 0
@@ -62,8 +63,10 @@ class RefuseWrites:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WipeDisk:
-    """A node dies with its disk, and starts again with an empty one. The fault ends when it has everything from the others: a second loss
-    before that may be one too many, which no group survives."""
+    """Kills a node and restarts it without its ledger.
+
+    The fault ends when the node has copied the ledger from the others, because an earlier second loss could destroy it.
+    """
 
     name: str
     target: Target = Target.NODE
@@ -84,7 +87,7 @@ class WipeDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RotDisk:
-    """A bit of a node's ledger is another when it starts again. It says so and gets a new one from the others."""
+    """Kills a node and flips one bit of its journal. A node that reports the damage is restarted without its ledger."""
 
     name: str
     target: Target = Target.NODE
@@ -105,7 +108,7 @@ class RotDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpoilDisk:
-    """What the ledger of a node is written to is full, or slow, and is well again when it ends. The node is to go on by itself."""
+    """Makes a node's ledger disk temporarily full or slow. The node must recover without a restart."""
 
     name: str
     is_full: bool = False

@@ -1,7 +1,7 @@
-"""The kinds of faults: each strikes a part of a site, and undoes it when its time is over (shell).
+"""Defines the process, network, resource and clock faults, each of which is undone when its time is over (shell).
 
-Another kind is a class with the same five fields and two methods, and a line in `kinds.py`. A kind that stops processes
-keeps in mind which, as nobody else knows it; a fault has ended before the next begins.
+To add a fault, write a class that implements `Fault` and list it in `kinds.py`. Faults never overlap, so an instance
+can keep state between `begin` and `end`, such as the processes that it stopped.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from quorate.cluster.chaos.site import Site
 from quorate.cluster.local.process_ends import send
 
 DOWN_S = (0.2, 6.0)
-PAUSED_S = (0.5, 10.0)  # shorter and longer than an election, and a session with Kafka of 6 s
+PAUSED_S = (0.5, 10.0)  # both shorter and longer than an election and a Kafka session timeout of 6 s
 STILL_S = (
     0.5,
     20.0,
-)  # after 11 s the session of a silent node is closed, and others take over what its workers still run
+)  # after 11 s a silent node's session is closed, and others take over the tasks that its workers still run
 AT_ONCE = (0.0, 0.0)
 ANY_MAINTENANCE = tuple(Maintenance)
-NO_RESTARTS = (Maintenance.MEMBERS,)  # beside a fault that holds the processes of nodes: a restart would undo it
+NO_RESTARTS = (Maintenance.MEMBERS,)  # for faults that a restart of the node would undo
 CUT = Rule(cut=True)
-LATE = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; an election waits for 0.4 s at least
+LATE = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; the election timeout is at least 0.4 s
 LOSSY = Rule(loss=0.1)
-NARROW = Rule(bandwidth_bytes_s=30_000)  # of each connection, in each direction
+NARROW = Rule(bandwidth_bytes_s=30_000)  # per connection and direction
 
 
 class NothingToStrike(Exception):
-    """What the fault would hit is not there just now."""
+    """The target of the fault is not available now, so the fault is skipped."""
 
 
 class Fault(Kind, Protocol):
-    """`names`: the nodes that it hits. `begin` may raise `NothingToStrike`. `end` is called after each `begin`, whatever happened."""
+    """A fault that affects the nodes in `names`. `begin` may raise `NothingToStrike`; `end` is always called."""
 
     def begin(self, site: Site, names: Sequence[str]) -> None: ...
     def end(self, site: Site, names: Sequence[str]) -> None: ...
@@ -47,7 +47,7 @@ class Fault(Kind, Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kill:
-    """SIGKILL, and a start when it ends."""
+    """Kills nodes with SIGKILL, and restarts them when the fault ends."""
 
     name: str
     target: Target
@@ -64,7 +64,7 @@ class Kill:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
-    """SIGSTOP, and SIGCONT when it ends: a machine that stands still, and believes afterwards that it did not. Workers go on."""
+    """Freezes nodes with SIGSTOP until the fault ends. Their workers keep running."""
 
     name: str
     target: Target
@@ -81,7 +81,7 @@ class Pause:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StrikeWorker:
-    """One signal to a worker process of a node, and SIGCONT when it ends."""
+    """Sends a signal to one worker process of a node, and SIGCONT when the fault ends."""
 
     name: str
     number: signal.Signals
@@ -105,7 +105,7 @@ class StrikeWorker:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restart:
-    """A node ends as an orchestrator would end it, and starts again."""
+    """Shuts a node down gracefully, as an orchestrator would, and starts it again."""
 
     name: str
     target: Target = Target.NODE
@@ -123,7 +123,7 @@ class Restart:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StopBroker:
-    """Kafka is killed, and started again over the same data."""
+    """Kills the first broker, and restarts it with its data."""
 
     name: str
     target: Target = Target.BROKER
@@ -140,7 +140,7 @@ class StopBroker:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PauseBroker:
-    """Kafka stands still: connections stay open and nothing is answered, and afterwards its sessions are over or not."""
+    """Freezes the first broker. Connections stay open without responses, and Kafka sessions may time out."""
 
     name: str
     target: Target = Target.BROKER
@@ -157,7 +157,7 @@ class PauseBroker:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KillRelay:
-    """What submits the tasks of committed transactions dies, and starts again."""
+    """Kills the outbox relay, and restarts it when the fault ends."""
 
     name: str
     target: Target = Target.RELAY
@@ -174,7 +174,7 @@ class KillRelay:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailOver:
-    """A broker dies with what the others had not copied yet, another takes its place, and it comes back to follow."""
+    """Kills a broker that has unreplicated records. Another broker takes over, and it returns as a follower."""
 
     name: str
     target: Target = Target.BROKER
@@ -191,8 +191,10 @@ class FailOver:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disturb:
-    """The network of the nodes that it hits is cut, or slow, on some of their ways. A cut is silent: connections stay open, and what was
-    sent into it arrives when it is over, unless its sender has given up."""
+    """Cuts or degrades some of the nodes' network links.
+
+    A cut is silent: connections stay open, and the data is delivered afterward unless its sender has given up.
+    """
 
     name: str
     target: Target
@@ -211,7 +213,7 @@ class Disturb:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResetConnections:
-    """Once, as a firewall does it that was started again."""
+    """Resets the nodes' connections once, as a restarted firewall would."""
 
     name: str
     target: Target = Target.ALL_NODES
@@ -228,7 +230,7 @@ class ResetConnections:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UseUpDescriptors:
-    """The node can open nothing for a while: no connection, no file, no process. Those that it has are reset, so that it must."""
+    """Prevents a node from opening file descriptors, and resets its connections so that it needs new ones."""
 
     name: str
     target: Target = Target.NODE
@@ -249,8 +251,10 @@ class UseUpDescriptors:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UseUpMemory:
-    """The node gets no more memory for a while, though it has to connect again and to read large submits. It may end, as every program may
-    whose allocations fail, and starts again then."""
+    """Denies a node more memory while it has to reconnect and receive large submits.
+
+    The node may exit when an allocation fails, and is then restarted.
+    """
 
     name: str
     target: Target = Target.NODE
@@ -272,11 +276,11 @@ class UseUpMemory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetClock:
-    """The wall clock of a node is set, or runs fast, and is right again when it ends. `off_s`: how wrong it is at most."""
+    """Makes a node's wall clock jump or drift until the fault ends. `off_s` is the maximum error."""
 
     name: str
     ahead_s: float = 0.0
-    gains: float = 0.0  # seconds in each second
+    gains: float = 0.0  # drift, in seconds per second
     off_s: float = 2.0
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S

@@ -1,7 +1,8 @@
-"""What a run leaves behind: one folder with all that a person needs to see what happened, and to play it again (shell around files).
+"""Writes the report of a chaos run, with everything needed to investigate and repeat it (shell).
 
-`report.html` is where to begin. `run.json` has the seed, the plan, the faults as they came and the verdict. `submits.jsonl`, `effects.log`
-and `accounts.sqlite` were written during the run. `nodes.log` has the logs of all nodes, and the faults, in the order of their time.
+Start with `report.html`. `run.json` has the seed, the plan, the injected faults and the verdict. `nodes.log` merges the
+logs of all nodes and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite` are written during the
+run.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ from quorate.cluster.chaos.history import Struck
 from quorate.cluster.chaos.page import page_of
 from quorate.cluster.chaos.verdict import Verdict
 
-_DATED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}")  # as nodes begin their lines
+_DATED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}")  # the timestamp that starts a node's log line
 
-Line = tuple[str, str]  # its moment, and what is written
+Line = tuple[str, str]  # timestamp and text
 
 
 def write_story(folder: Path, verdict: Verdict) -> Path:
-    """-> the page. The cluster itself stands in `folder`/cluster."""
+    """Write the report files and return the path of the HTML page. The cluster's files are in `folder`/cluster."""
     order, history = verdict.order, verdict.history
     run = {
         "verdict": verdict.as_json(),
@@ -42,7 +43,7 @@ def write_story(folder: Path, verdict: Verdict) -> Path:
 
 
 def merge_logs(logs: Sequence[Path], faults: Sequence[Struck], target: Path) -> None:
-    """Each line with the name of its node before it. One without a date of its own stays behind the one before it."""
+    """Merge the logs by time, prefixing each line with its node. A line without a timestamp follows its predecessor."""
     streams = [_lines(log) for log in logs]
     with target.open("w", encoding="utf-8") as merged:
         for _, line in heapq.merge(*streams, _fault_lines(faults), key=lambda line: line[0]):

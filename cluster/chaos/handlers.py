@@ -1,7 +1,7 @@
-"""What runs in the workers of a run's cluster: handlers that leave a mark outside of it.
+"""Defines the handlers of the chaos workload, which record their effects outside the cluster.
 
-A task works a little before its effect and a little after it, so that faults strike on both sides. All but the at-most-once ones are tried
-again for as long as it takes: what ends dead here was given up by the cluster.
+Tasks sleep before and after their effect, so that faults occur on both sides of it. All except the at-most-once tasks
+have a very high retry limit, so a dead task means that the cluster gave up on it.
 """
 
 from __future__ import annotations
@@ -19,8 +19,9 @@ from quorate.cluster.chaos.workload import BANK, SPECIAL
 from quorate.executor import Context, Retry, checks, handler
 
 OFTEN = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
-PATIENT = replace(OFTEN, on={"TaskDied": OFTEN})  # a chaos run kills nodes and workers, and no task is to blame
-AT_REST_S = 0.1  # a process that has ended writes nothing more
+# The run kills nodes and workers, so a death is never the task's fault.
+PATIENT = replace(OFTEN, on={"TaskDied": OFTEN})
+AT_REST_S = 0.1  # settling time of the checks: a process that has exited writes nothing more
 
 
 @handler(lane="cpu-short", guarantee="at-least-once", retry=PATIENT)
@@ -55,7 +56,7 @@ def _number_of(fire_time: datetime) -> int:
 
 @handler(guarantee="at-least-once")
 def chaos_burden(data: bytes) -> None:
-    """Its submit needed some memory."""
+    """Do nothing. The large argument only makes the node allocate memory."""
 
 
 def _append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
@@ -65,14 +66,14 @@ def _append(effects: str, work: str, number: int, work_s: float, context: Contex
 
 
 def now_s() -> float:
-    """Of the machine's clock: `time.time` is that of the node, which may be wrong."""
+    """Return the machine's real time. `time.time` is subject to the node's clock faults."""
     return time.clock_gettime(time.CLOCK_REALTIME)
 
 
 def _leave_line(effects: str, work: str, number: int, context: Context, more: str = "") -> None:
     file = os.open(effects, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
     try:
-        os.write(file, f"{now_s():.6f} {context.key} {number} {work}{more}\n".encode())  # whole or not at all
+        os.write(file, f"{now_s():.6f} {context.key} {number} {work}{more}\n".encode())  # one atomic append
     finally:
         os.close(file)
 
@@ -84,7 +85,7 @@ def has_line(effects: str, work: str, number: int, work_s: float, context: Conte
 
 @handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=AT_REST_S), retry=PATIENT)
 async def chaos_slow(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    """Its check only looks: a second attempt beside the first would leave a second line."""
+    """Sleep, then leave a line. The check does not fence, so two concurrent attempts would leave two."""
     await asyncio.sleep(work_s)
     _leave_line(effects, work, number, context)
 

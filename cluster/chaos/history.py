@@ -1,6 +1,6 @@
-"""What happened in a run, as the judges see it (pure): what was accepted, what really took effect, how the cluster says that tasks ended.
+"""The input of the checkers: the accepted submits, their actual effects and the final task states (pure).
 
-Moments are seconds of the wall clock, which all processes of one machine share.
+Times are wall-clock seconds, which all processes on the machine share.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ class Work(enum.Enum):
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
     AT_MOST_ONCE = "at-most-once"
-    SLOW = "slow"  # exactly-once by a check that only looks, and long enough to be taken over while it runs
+    SLOW = "slow"  # exactly-once with a check that does not fence, and long enough to be taken over while it runs
     UNIQUE = "unique"
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
-    LIMITED = "limited"  # few of them may run at once in the whole cluster
+    LIMITED = "limited"  # under a cluster-wide concurrency limit
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the other nodes lend these tasks
-    ORDERED = "ordered"  # submitted in a transaction of a database
-    SCHEDULED = "scheduled"  # submitted by the cluster itself, for one fire time each
+    ORDERED = "ordered"  # submitted through the outbox, in a database transaction
+    SCHEDULED = "scheduled"  # created by a schedule, one per firing
     YOURS = "yours"  # the user's own handler
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accepted:
-    """A submit that was answered. `asked_s`: before it was sent first. `unique`: its value, of such a task."""
+    """An acknowledged submit. `asked_s` is the time just before its first attempt."""
 
     number: int
     work: Work
@@ -48,8 +48,11 @@ class Accepted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Effect:
-    """One run of a task that left its mark outside of the cluster. `number`: of the submit; the fire time of a scheduled one, in
-    milliseconds. `began_s`: of a limited one."""
+    """The external effect of one run of a task.
+
+    `number` is the submit's sequence number, or a scheduled task's fire time in milliseconds. `began_s` is set only for
+    tasks under the concurrency limit.
+    """
 
     number: int
     work: Work
@@ -72,9 +75,14 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Struck:
-    """A fault as it came. `trouble`: what went wrong with the fault itself. `clock_off_s`: how wrong it made a clock, at most.
-    `may_lose`: what was accepted just before it counted as stored when only the broker had it that died. `maintenance`: what an
-    operator did meanwhile."""
+    """A fault that was injected.
+
+    Attributes:
+        trouble: What went wrong while injecting or ending the fault.
+        clock_off_s: The maximum clock error that the fault caused.
+        may_lose: Whether it may lose acknowledged tasks, as a broker failover does with `--acks 1`.
+        maintenance: The operator action that ran concurrently.
+    """
 
     kind: str
     names: tuple[str, ...]
@@ -97,15 +105,28 @@ class OffsetSample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """`states`: of each accepted key, by the cluster's word at the end. `balances`: of each account at the end; all had `opening_cents`.
-    `missing_nodes`: those that were not ready in time, and why. `takes_tasks`: the last submit was answered in time. `refused`: what
-    was said to a submit that is right. `bound_s`: the time for all that. `explained`: why some tasks had not ended, in the cluster's
-    words. `started_s`: when the faults could begin. `witnessed`: the effects of each submit of the user's handler, by the witness that
-    he named; None: there is none. `own_guarantee`: what that handler promises. `fired`: how often the schedule had, by the cluster's
-    word; None: it had none. `cancelled`: keys of which the cluster said that they are. `committed`, `rolled_back`: numbers of orders.
-    `in_outbox`: from when until when the task of an order stood there, of those that were relayed.
-    `limit` is the concurrency limit of the limited tasks. `leaks` lists leaked resources. `offset_samples` is ordered oldest first.
-    `released_s`: when the rate limit of the backlog was cleared."""
+    """Everything that was observed in a run.
+
+    Attributes:
+        balances: The final balance of each account. All started with `opening_cents`.
+        states: The final state of each accepted key, as the cluster reported it.
+        missing_nodes: The nodes that were not ready in time, with the reasons.
+        takes_tasks: Whether the last submit was answered in time.
+        refused: The error message, if a valid submit was refused.
+        bound_s: The time allowed for recovery after the last fault.
+        explained: The cluster's explanations for some unfinished tasks.
+        started_s: When fault injection could start.
+        witnessed: The effect count of the user's handler by submit number, or None without `--witness`.
+        own_guarantee: The guarantee of the user's handler.
+        fired: The schedule's number of firings according to the cluster, or None if it could not be read.
+        cancelled: The keys that the cluster reported as cancelled before they started.
+        committed, rolled_back: Order numbers, by the outcome of their transaction.
+        in_outbox: When each relayed order's task entered and left the outbox.
+        limit: The concurrency limit of the limited tasks.
+        leaks: Descriptions of leaked resources.
+        offset_samples: Oldest first.
+        released_s: When the rate limit of the backlog was cleared.
+    """
 
     accepted: Sequence[Accepted]
     effects: Sequence[Effect]

@@ -1,7 +1,7 @@
-"""The judges of a run: one function for each promise, which finds what broke it in a history (pure).
+"""The checkers of a chaos run: one function per invariant, which finds its violations in a history (pure).
 
-They ask what happened outside of the cluster: lines in a file, rows in a data base. Only where nothing outside can know (a user's own
-handler without a witness, whether a task has ended) the cluster's own word counts.
+They rely on external evidence: lines in a file and rows in a database. The cluster's own reports are used only where
+there is none, such as for whether a task has finished, or for a user's handler without a witness.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from quorate.executor import Guarantee
 
 ENDED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
 MAY_LEAVE_NO_MARK = (Work.AT_MOST_ONCE, Work.CANCELLED, Work.YOURS)
-COPIED_S = 1.0  # other brokers have each record after so long
-DYING_S = 2.0  # it stands alone for half a second, and its last answers are on their way
-GIVEN_UP_S = 8.0  # at the earliest: its session was renewed up to 2.5 s before the fault, and lasts 11 s
-BACK_S = 5.0  # until it has heard what the others have decided
-CLOCK_S = 0.002  # nodes keep moments in whole milliseconds
+COPIED_S = 1.0  # time within which a record is replicated to the other brokers
+DYING_S = 2.0  # a dying broker runs alone for half a second, and its last responses are still in transit
+GIVEN_UP_S = 8.0  # earliest loss of a session: it lasts 11 s and was renewed up to 2.5 s before the fault
+BACK_S = 5.0  # time for a returning node to catch up with the ledger
+CLOCK_S = 0.002  # nodes store times in whole milliseconds
 
 
 def may_be_lost(accepted: Iterable[Accepted], faults: Iterable[Struck]) -> set[int]:
-    """Tasks that one broker had, and perhaps no other, when it died. Unique ones were on all before they were accepted."""
+    """Return the keys that a broker failover may have lost. Unique tasks are replicated before they are accepted."""
     died = [fault.began_s for fault in faults if fault.may_lose]
     return {
         one.key
@@ -38,20 +38,20 @@ def may_be_lost(accepted: Iterable[Accepted], faults: Iterable[Struck]) -> set[i
 
 
 def is_settled(work: Work, state: TaskState) -> bool:
-    """Nothing more is owed for now. A handler of the user's may fail for reasons of its own: it is retried, or left to a person."""
+    """Return whether the cluster is done with a task for now. A user's task may also be retrying or in doubt."""
     return state in ENDED or (work is Work.YOURS and state in (TaskState.RETRYING, TaskState.IN_DOUBT))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Breach:
-    """One thing that broke a promise. `keys`: of the tasks that it is about."""
+    """A violation of an invariant. `keys` identifies the tasks involved."""
 
     what: str
     keys: tuple[int, ...] = ()
 
 
 def find_lost(history: History) -> list[Breach]:
-    """What was accepted has had its effect. An at-most-once task may have had none, if the cluster says that it is dead."""
+    """Find accepted tasks without an effect. An at-most-once task needs none if it is reported as dead."""
     seen = _seen(history)
     breaches: list[Breach] = []
     for one in _lasting(history):
@@ -75,7 +75,7 @@ def find_lost(history: History) -> list[Breach]:
 
 
 def find_passed_early(history: History) -> list[Breach]:
-    """From its submit until its effect a task has a record that would be read again, also if its node never dies."""
+    """Find tasks that a committed offset or checkpoint passed before their effect, which a crash would have lost."""
     samples, first_run = history.offset_samples, _first_moments([*history.effects, *history.transfers])
     breaches: list[Breach] = []
     for one in _lasting(history):
@@ -98,7 +98,7 @@ def find_doubled_transfers(history: History) -> list[Breach]:
 
 
 def find_wrong_balances(history: History) -> list[Breach]:
-    """Each account has what the transfers left in it, and all together what they had at the start."""
+    """Find balances that do not match the transfers, and any change in the total balance."""
     expected = dict.fromkeys(history.balances, history.opening_cents)
     for transfer in history.transfers:
         expected[transfer.source] = expected.get(transfer.source, 0) - transfer.cents
@@ -124,7 +124,7 @@ def find_repeated_at_most_once(history: History) -> list[Breach]:
 
 
 def find_doubled_slow(history: History) -> list[Breach]:
-    """Their check keeps no second effect out: only the cluster does, which never lets two attempts run at once."""
+    """Find slow tasks with two effects. Their check does not fence, so the cluster must keep attempts apart."""
     return _doubled(history, Work.SLOW)
 
 
@@ -143,7 +143,7 @@ def _doubled(history: History, work: Work) -> list[Breach]:
 
 
 def find_split_unique_values(history: History) -> list[Breach]:
-    """All submits of one value were answered with one key."""
+    """Find unique values whose submits returned more than one key."""
     keys: dict[str, set[int]] = defaultdict(set)
     for one in history.accepted:
         if one.unique:
@@ -158,7 +158,7 @@ def find_split_unique_values(history: History) -> list[Breach]:
 
 
 def find_early(history: History) -> list[Breach]:
-    """No delayed task ran before it was due, by the clocks of the nodes: of the one that took it, and of the one that ran it."""
+    """Find delayed tasks that ran early, allowing for clock faults on both the accepting and the executing node."""
     delayed = {one.key: one for one in history.accepted if one.delay_s}
     off = [fault for fault in history.faults if fault.clock_off_s]
     breaches: list[Breach] = []
@@ -173,12 +173,12 @@ def find_early(history: History) -> list[Breach]:
 
 
 def has_never_run(answer: Cancellation) -> bool:
-    """And never will. Of a task that had begun when it was cancelled a part of the effect may be there, or all."""
+    """Return whether the task was cancelled before it ever started, so that it must have no effect."""
     return bool(answer) and answer.node is None and not answer.attempt
 
 
 def find_run_though_cancelled(history: History) -> list[Breach]:
-    """A node that the others have given up, as it was cut off for so long, may still begin what it has in hand."""
+    """Find cancelled tasks that ran. A node cut off long enough to lose its session may still start tasks it holds."""
     long_faults = [fault for fault in history.faults if fault.ended_s - fault.began_s >= GIVEN_UP_S]
     return [
         Breach(what=f"task {effect.key} ran at time {effect.at_s:.3f}, although it was cancelled", keys=(effect.key,))
@@ -189,7 +189,7 @@ def find_run_though_cancelled(history: History) -> list[Breach]:
 
 
 def find_over_limit(history: History) -> list[Breach]:
-    """Runs that were cut off left no mark, and are not counted."""
+    """Find violations of the concurrency limit. Interrupted runs left no effect and are not counted."""
     runs = [effect for effect in history.effects if effect.work is Work.LIMITED]
     moments = sorted([(run.began_s, 1, run.key) for run in runs] + [(run.at_s, -1, run.key) for run in runs])
     running = 0
@@ -203,7 +203,7 @@ def find_over_limit(history: History) -> list[Breach]:
 
 
 def find_wrong_firings(history: History) -> list[Breach]:
-    """Each second from the first to the last has one run, and the cluster knows of as many."""
+    """Check that the schedule ran once for every second, and as many times as the cluster reports."""
     if history.fired is None:
         return [Breach(what=f"the schedule could not be read within {history.bound_s:g} s of the last fault")]
     runs = Counter(effect.number for effect in history.effects if effect.work is Work.SCHEDULED)
@@ -219,7 +219,7 @@ def find_wrong_firings(history: History) -> list[Breach]:
 
 
 def find_wrong_orders(history: History) -> list[Breach]:
-    """A task in a transaction runs when that was committed, and only then."""
+    """Find committed orders whose task never ran, and rolled-back orders whose task ran."""
     ran = _orders_run(history)
     owed = history.committed - ran - _orders_at_risk(history)
     lost = [Breach(what=f"order {number} was committed, but its task never ran") for number in owed]
@@ -235,7 +235,7 @@ def find_leaks(history: History) -> list[Breach]:
 
 
 def find_wrong_own(history: History) -> list[Breach]:
-    """By the guarantee of the user's handler. One that failed may have had its effect, or not."""
+    """Check the effects of the user's handler against its guarantee. A failed task may or may not have an effect."""
     breaches: list[Breach] = []
     for one in history.accepted:
         count = (history.witnessed or {}).get(one.number, 0)
@@ -251,7 +251,7 @@ def find_wrong_own(history: History) -> list[Breach]:
 
 
 def find_unended(history: History) -> list[Breach]:
-    """The cluster is whole again and all its tasks have ended, within the bound after the last fault. No node ended by itself."""
+    """Find failures to recover in time after the last fault: unready nodes, unexpected exits and unfinished tasks."""
     late = f"{history.bound_s:g} s after the last fault"
     breaches = [Breach(what=f"{name} was not ready in time after the last fault") for name in history.missing_nodes]
     if history.refused:
@@ -317,7 +317,7 @@ PROMISES: dict[str, Invariant] = {
 
 
 def judge(history: History) -> dict[str, list[Breach]]:
-    """Of each promise what broke it: nothing, if it was kept. A promise that had no witness is left out."""
+    """Return the violations of each invariant. Invariants for which the run has no evidence are omitted."""
     has_witness = {OWN: history.witnessed is not None, OFFSETS: bool(history.offset_samples)}
     return {promise: one.find(history) for promise, one in PROMISES.items() if has_witness.get(promise, True)}
 
@@ -328,9 +328,10 @@ def title_of(name: str) -> str:
 
 
 def recoveries(history: History) -> list[float]:
-    """For each fault the seconds from its end until all tasks had run that were accepted before its end and due by then.
+    """Return each fault's recovery time: the seconds from its end until all tasks due by then had run.
 
-    Those that have not run at all are the matter of the judges."""
+    Tasks that never ran are ignored here, because the checkers report them.
+    """
     first_run = first_runs(history)
     tasks = sorted((one.accepted_s + one.delay_s, first_run.get(one.key, 0.0)) for one in history.accepted)
     latest = list(accumulate((run_s for _, run_s in tasks), max, initial=0.0))
@@ -338,7 +339,7 @@ def recoveries(history: History) -> list[float]:
 
 
 def first_runs(history: History) -> dict[int, float]:
-    """Return the time of each task's first effect by key, except for slow and backlogged tasks, which are meant to be late."""
+    """Return each task's first effect time by key, except for slow and backlogged tasks, which are late by design."""
     prompt = (one for one in history.effects if one.work not in (Work.SLOW, Work.BACKLOGGED))
     return _first_moments([*prompt, *history.transfers])
 
@@ -358,7 +359,7 @@ def _first_moments(marks: Iterable[Effect | Transfer]) -> dict[int, float]:
 
 
 def lost_with_brokers(history: History) -> int:
-    """How many of those that may be lost have had no effect. Only of tasks that must have one, and leave a mark."""
+    """Return how many tasks were lost in broker failovers, counting only those that must leave an effect."""
     sure = [one for one in history.accepted if one.work not in MAY_LEAVE_NO_MARK]
     orders = _orders_at_risk(history) - _orders_run(history)
     return len(may_be_lost(sure, history.faults) - _seen(history)) + len(orders)
@@ -369,7 +370,7 @@ def _orders_run(history: History) -> set[int]:
 
 
 def _orders_at_risk(history: History) -> set[int]:
-    """As `may_be_lost`: the submit of a relay is one like any other, at some moment while its row stood in the outbox."""
+    """Return the orders whose task a broker failover may have lost, because it was in the outbox at that time."""
     died = [fault.began_s for fault in history.faults if fault.may_lose]
     return {
         number
@@ -379,12 +380,12 @@ def _orders_at_risk(history: History) -> set[int]:
 
 
 def _seen(history: History) -> set[int]:
-    """Keys of the tasks that had an effect."""
+    """Return the keys of the tasks that had an effect."""
     return {effect.key for effect in history.effects} | {transfer.key for transfer in history.transfers}
 
 
 def _lasting(history: History) -> Iterable[Accepted]:
-    """What may not be lost, each key once: submits of one unique value have the same."""
+    """Return the submits that must not be lost, one per key. Submits with the same unique value share a key."""
     lost = may_be_lost(history.accepted, history.faults)
     first: dict[int, Accepted] = {}
     for one in history.accepted:

@@ -1,4 +1,4 @@
-"""All kinds of faults, as plans deal them."""
+"""Lists all kinds of faults that a plan can choose from."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from quorate.cluster.chaos.faults import (
 from quorate.cluster.chaos.network import Way
 from quorate.cluster.chaos.plan import Target
 
-SLOW_FLUSH_S = 0.3  # an election waits for 0.4 s at least
+SLOW_FLUSH_S = 0.3  # the election timeout is at least 0.4 s
 
 KINDS: tuple[Fault, ...] = (
     Kill(name="kill a node", target=Target.NODE),

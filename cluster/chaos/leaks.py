@@ -1,4 +1,4 @@
-"""What a run may not leave: nodes that hold more than they can need, and processes that outlive their cluster (shell)."""
+"""Detects leaks: nodes that use too many resources, and processes that outlive their cluster (shell)."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ import psutil
 
 from quorate.cluster.chaos.machines import FILE
 
-# Of a node that has worked for a while: two to three times what one takes
+# Two to three times what a node uses after working for a while.
 DESCRIPTORS_MAX = 1_000
 THREADS_MAX = 400
-CHILDREN_MAX = 100  # up to 64 processes may wait for others
+CHILDREN_MAX = 100  # up to 64 of them may be waiting for other processes
 MEMORY_MAX = 1 << 30
-END_S = 5.0  # workers end when their node does
+END_S = 5.0  # time for workers to exit after their node
 
 
 def grown(nodes: Mapping[str, psutil.Process]) -> list[str]:
@@ -34,7 +34,7 @@ def grown(nodes: Mapping[str, psutil.Process]) -> list[str]:
 
 
 def left_behind(folder: Path) -> list[str]:
-    """Processes that were started by the nodes of this run, seconds after its end."""
+    """Describe the processes of this run's nodes that are still running after `END_S`."""
     deadline = time.monotonic() + END_S
     while (found := _started_in(folder)) and time.monotonic() < deadline:
         time.sleep(0.1)

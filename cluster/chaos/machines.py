@@ -1,13 +1,13 @@
-"""What each node believes of its machine: a wall clock that can be set and made to run fast, and a full, slow or failing disk (shell).
+"""Simulates clock and disk faults inside a node's processes (shell).
 
-A copy of this file changes it in the node's process and its workers while they work: each Python imports a `sitecustomize` from its path
-when it starts, and a file that both sides share says what holds.
+A copy of this file is placed on the node's Python path as `sitecustomize`, so the node and its workers import it at
+startup. It patches them to follow the settings in a shared, memory-mapped file.
 
-- The clock: `time.time` and `time.time_ns` are so much ahead of the machine's; `monotonic` is left alone, as on a machine whose clock is
-  set. What C code reads stays right: the moments that Kafka's library gives to records, `datetime.now`. libfaketime would change those too,
-  but under it `time.sleep` fails and Kafka's library waits for too long.
-- The disk: what the ledger writes goes by `os.pwrite` and `os.fdatasync`, which nobody else uses. On a full one a file can only grow by
-  what was removed since.
+- Clock: `time.time` and `time.time_ns` are offset, and `time.monotonic` is unchanged, as when a real clock is set.
+  Times read by C code, such as Kafka record timestamps and `datetime.now`, stay correct. libfaketime would change those
+  too, but it makes `time.sleep` fail and the Kafka library wait too long.
+- Disk: only the ledger uses `os.pwrite` and `os.fdatasync`, so these are patched. On a full disk, files can grow only
+  by the space that was freed since it became full.
 """
 
 from __future__ import annotations
@@ -25,14 +25,20 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-FILE = "QUORATE_CHAOS_MACHINE"  # in the environment of a node: the file that says what holds for it
+FILE = "QUORATE_CHAOS_MACHINE"  # environment variable with the path of a node's shared file
 HOOK = "sitecustomize"
 _BELIEFS = struct.Struct("ddddii")
 
 
 class Beliefs(NamedTuple):
-    """`ahead_s`: of the clock, and `gains` more for each second of `monotonic`. `full`: since this moment the disk is; 0: it is not.
-    `flush_s`: what a flush takes beside its own time. `write_errno`, `flush_errno`: what these fail with; 0: they work."""
+    """The simulated state of a node's clock and disk.
+
+    Attributes:
+        ahead_s, gains: The clock is ahead by `ahead_s + gains * time.monotonic()`.
+        full: The monotonic time at which the disk became full, or 0 if it is not full.
+        flush_s: Extra time per flush.
+        write_errno, flush_errno: The error with which writes or flushes fail, or 0.
+    """
 
     ahead_s: float = 0.0
     gains: float = 0.0
@@ -43,7 +49,7 @@ class Beliefs(NamedTuple):
 
 
 class Machines:
-    """`folder` is new."""
+    """Controls the simulated clock and disk of each node. `folder` must not exist yet."""
 
     def __init__(self, folder: Path, names: Iterable[str]) -> None:
         self._folder = folder
@@ -54,12 +60,12 @@ class Machines:
             self._tell(name)
 
     def environment(self, name: str) -> dict[str, str]:
-        """What the process of this node is started with."""
+        """Return the environment variables with which the node must be started."""
         path = os.pathsep.join(filter(None, (str(self._folder), os.environ.get("PYTHONPATH"))))
         return {FILE: str(self._folder / name), "PYTHONPATH": path, "PYTHONFAULTHANDLER": "1"}
 
     def set_clock(self, name: str, ahead_s: float = 0.0, gains: float = 0.0) -> None:
-        """From now on it is ahead by `ahead_s`, and by `gains` more each second."""
+        """Set the node's clock ahead by `ahead_s`, and make it gain `gains` seconds per second from now on."""
         self._tell(name, ahead_s=ahead_s - gains * time.monotonic(), gains=gains)
 
     def set_disk(
@@ -75,7 +81,7 @@ class Machines:
 
 
 class _Disk:
-    """`os.pwrite` and the like, for one process."""
+    """Replacements for `os.pwrite` and related functions in one process."""
 
     def __init__(self, shared: mmap.mmap) -> None:
         self._shared = shared
@@ -83,7 +89,7 @@ class _Disk:
         self._pwrite, self._ftruncate, self._unlink, self._fdatasync = os.pwrite, os.ftruncate, os.unlink, os.fdatasync
 
     def pwrite(self, handle: int, data: bytes | memoryview, offset: int) -> int:
-        """As the kernel does it, of a piece that does not fit whole the part that does."""
+        """Write `data`. Like the kernel, write only the part that fits if the disk is full."""
         _fail_with(_believed(self._shared).write_errno)
         if self._is_full():
             grows_bytes = max(0, offset + len(data) - os.fstat(handle).st_size)
@@ -127,7 +133,7 @@ def _believed(shared: mmap.mmap) -> Beliefs:
 
 
 def follow(file: str) -> None:
-    """From here on the clock and the disk of this process are as `file` says."""
+    """Patch this process's clock and disk functions to follow the settings in `file`."""
     with open(file, "rb") as opened:
         shared = mmap.mmap(opened.fileno(), _BELIEFS.size, access=mmap.ACCESS_READ)
     time_s, time_ns = time.time, time.time_ns
@@ -144,7 +150,7 @@ def follow(file: str) -> None:
 
 
 def _import_hidden() -> None:
-    """The `sitecustomize` that would have been found without this one."""
+    """Import the `sitecustomize` module that this one shadows, if any."""
     path = [place for place in sys.path if place != os.path.dirname(__file__)]
     spec = importlib.machinery.PathFinder.find_spec(HOOK, path)
     if spec is not None and spec.loader is not None:

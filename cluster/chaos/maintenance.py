@@ -1,6 +1,6 @@
-"""What an operator does while a fault strikes: a rolling restart, or a change of the members (shell).
+"""Performs operator actions during a fault: a rolling restart or a membership change (shell).
 
-It begins with the fault, in a thread of its own, and has to be done when the fault has been over for a while. The next fault waits for it.
+An action starts with the fault, in its own thread, and each step has a deadline. The next fault waits for it.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from quorate.cluster.chaos.site import Site
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError, Unavailable
 
-STEP_S = 90.0  # the longest fault, the start of all nodes, and the 30 s in which a cluster is to be whole
+STEP_S = 90.0  # covers the longest fault, the start of all nodes, and 30 s for the cluster to recover
 ATTEMPT_S = 5.0
 AGAIN_S = 0.2
 
 
 def maintain(maintenance: Maintenance, name: str, site: Site) -> None:
-    """`name`: the node with which it begins. Raises `Unavailable` when a step is not done in time."""
+    """Perform `maintenance`, starting with the node `name`. Raises `Unavailable` if a step does not finish in time."""
     match maintenance:
         case Maintenance.ROLL:
             _roll(name, site)
@@ -41,7 +41,7 @@ def _roll(first: str, site: Site) -> None:
 
 
 def _leave_and_join(name: str, site: Site) -> None:
-    """Between the two changes the node works on without a vote."""
+    """Remove a member and add it again. In between, it keeps working as a non-voting node."""
     peer, everybody = site.peers[name], set(site.peers.values())
     with Client(site.addresses, timeout_s=ATTEMPT_S) as client:
         _change(lambda: client.remove_member(peer), everybody - {peer}, f"removing member {name}", site)
@@ -49,7 +49,7 @@ def _leave_and_join(name: str, site: Site) -> None:
 
 
 def _change(ask: Callable[[], list[str]], expected: set[str], what: str, site: Site) -> None:
-    """Repeated until it is answered, which is said to be safe."""
+    """Repeat a membership change until it is answered, which the API allows, and verify the resulting members."""
     deadline = time.monotonic() + STEP_S
     while not site.is_ending.is_set():
         try:

@@ -1,7 +1,8 @@
-"""The network of a run: proxies on loopback between the nodes, and between each node and Kafka (shell).
+"""Routes the nodes' connections to each other and to Kafka through loopback proxies (shell).
 
-Who listens, listens on 127.0.0.1, and is dialled at the same port of another loopback address, where a proxy passes on what its rules let
-through. Kafka has a listener for each node. So each way of each node is struck alone, by any user. Clients reach the nodes directly.
+Each server binds to 127.0.0.1 and is dialed at the same port of another loopback address, where a proxy applies the
+fault rules. Kafka has one listener per node. Every link can therefore be disturbed separately, without root privileges.
+Clients connect to the nodes directly.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from types import TracebackType
 from quorate.cluster.chaos.proxy import Pair, Proxy, Rule
 from quorate.cluster.local.node_command import HOST
 
-PROXY_HOST = "127.0.0.2"  # Linux answers to all of 127.0.0.0/8
-_NODE = "a node"  # at the near end of a way to Kafka: whose it is, its port says
+PROXY_HOST = "127.0.0.2"  # Linux treats all of 127.0.0.0/8 as loopback
+_NODE = "a node"  # the source of every Kafka connection; the broker's port identifies the node
 
 
 class Way(enum.Flag):
-    """Between a node and its peers, or between it and Kafka, in one direction."""
+    """A direction of traffic between a node and its peers or Kafka."""
 
     TO_PEERS = enum.auto()
     FROM_PEERS = enum.auto()
@@ -30,7 +31,7 @@ class Way(enum.Flag):
 
 
 class Network:
-    """For each node, by its name: where its peers dial it, and where it dials each broker."""
+    """The proxies of a run. By node name, `peers` has its peer address and `kafka` its address for each broker."""
 
     def __init__(self, peers: Mapping[str, str], kafka: Mapping[str, Sequence[str]]) -> None:
         self._peers, self._kafka = peers, kafka
@@ -49,7 +50,7 @@ class Network:
         self._to_kafka.stop()
 
     def strike(self, names: Iterable[str], ways: Way, rule: Rule) -> None:
-        """Sets the rule for these ways of each of the nodes, also among themselves, until `heal`."""
+        """Apply `rule` to these directions of each node's traffic, including among these nodes, until `heal`."""
         between_nodes: dict[Pair, Rule] = {}
         to_kafka: dict[Pair, Rule] = {}
         for name in names:
@@ -71,7 +72,7 @@ class Network:
         self._to_kafka.heal()
 
     def reset(self, names: Iterable[str]) -> None:
-        """Ends all connections of these nodes with a TCP reset."""
+        """Close all connections of these nodes with a TCP reset."""
         for name in names:
             for broker in self._kafka[name]:
                 self._to_kafka.reset(_NODE, broker)

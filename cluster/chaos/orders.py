@@ -1,6 +1,6 @@
-"""Orders of a run: rows in a database, each with a task that is submitted in the same transaction (shell).
+"""The outbox workload of a chaos run: orders that each submit a task in their database transaction (shell).
 
-Some of the transactions are rolled back. The relay is a process of its own, so that it can be killed.
+Some transactions are rolled back. The relay is a separate process, so that it can be killed.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from quorate.cluster.outbox.database import connector
 from quorate.cluster.outbox.outbox import Outbox
 
 EVERY_S = 0.2
-ROLLED_BACK = 4  # one in so many
+ROLLED_BACK = 4  # every nth order is rolled back
 LOOK_S = 0.5
 END_S = 10.0
 TABLE = "outbox"
-# The database is the witness of when the relay had an answer for the task of an order: it deletes the row then.
+# The relay deletes a row once its submit is acknowledged, so this trigger records the time of the acknowledgment.
 NOTE_RELAYED = f"""
 CREATE TRIGGER relayed AFTER DELETE ON {TABLE} BEGIN
     UPDATE orders SET relayed_s = (julianday('now') - julianday('1970-01-01')) * 86400 WHERE task = OLD.id;
@@ -33,7 +33,7 @@ INSERT_ORDER = f"INSERT INTO orders SELECT id, ?, ?, NULL FROM {TABLE} WHERE row
 
 
 class Orders:
-    """`folder` gets the database and the log of the relay; `effects` is where tasks leave their marks."""
+    """Writes orders and runs the relay. `folder` holds the database and the relay's log; tasks write to `effects`."""
 
     def __init__(self, addresses: str, folder: Path, effects: Path) -> None:
         self.committed: set[int] = set()
@@ -71,7 +71,7 @@ class Orders:
             self._relay.wait()
 
     def end(self, read: Callable[[], list[Effect]], deadline: float) -> None:
-        """No more orders; returns when the tasks of all have run, or the time is over."""
+        """Stop writing orders, and wait until the tasks of all committed orders have run or the deadline passes."""
         self._stopping.set()
         self._thread.join(END_S)
         while time.monotonic() < deadline:
@@ -80,7 +80,7 @@ class Orders:
             time.sleep(LOOK_S)
 
     def in_outbox(self) -> dict[int, tuple[float, float]]:
-        """Of each order whose task was relayed: from when until when that stood in the outbox."""
+        """Return when each relayed order's task entered and left the outbox, by order number."""
         with closing(self._connect()) as connection:
             rows = connection.execute("SELECT number, written_s, relayed_s FROM orders WHERE relayed_s IS NOT NULL")
             return {number: (written_s, relayed_s) for number, written_s, relayed_s in rows}

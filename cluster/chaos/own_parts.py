@@ -1,7 +1,7 @@
-"""What the user brings to a run: a handler, and the settings of real nodes (shell).
+"""Loads the user's own handler and node settings for a chaos run (shell).
 
-Of a node's file of settings only those are taken that say how it behaves. Addresses, directories and secrets are of another cluster,
-which a run must never reach.
+Only settings that affect a node's behavior are used. Addresses, directories and secrets belong to a real cluster, which
+the run must never reach.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ TAKEN = {
     "sync": str,
     "workers": int,
 }
-# Only what is `TAKEN` counts here: each node gets its addresses and its directory from the run.
+# Only the settings in `TAKEN` matter here. The run assigns each node its addresses and its directory.
 DEFAULTS = NodeSettings(listen="localhost:1", kafka="localhost:1", data_dir=Path(), handlers=(HANDLERS,), workers=1)
 
 
 def own_settings(file: Path) -> tuple[NodeSettings, list[str]]:
-    """-> also the names of those that are left out. Raises `SettingsError`."""
+    """Return the settings to use from `file`, and the names of the ignored ones. Raises `SettingsError`."""
     known = [one for one in fields(NodeSettings) if "help" in one.metadata]
     switches = {one.name for one in known if isinstance(one.default, bool)}
     found = read_settings(file, {one.name for one in known}, switches)
@@ -51,8 +51,11 @@ def environment_of(settings: NodeSettings) -> dict[str, str]:
 
 
 def own_handler(module: str, name: str) -> Handler:
-    """As a worker process has loaded it. Without a `name`: the only one of the module. Of several none is guessed, for it will be called
-    thousands of times. Raises `SettingsError`."""
+    """Load `module` in a worker process and return its handler `name`. Raises `SettingsError`.
+
+    `name` may be empty only if the module has a single handler. It is never guessed, because the run calls the handler
+    thousands of times.
+    """
     executor = Executor([module], workers=1)
     try:
         executor.start()

@@ -1,6 +1,6 @@
-"""The story of a run as one HTML page that needs nothing else: the faults, and below them how long each task waited (pure).
+"""Renders a chaos run as a self-contained HTML page, with a timeline of faults and task latencies (pure).
 
-A recovery is seen as a slope: what was accepted while a fault lasted ran when it was over, so the earliest waited longest. Every text is
+A recovery appears as a slope: tasks accepted during a fault run when it ends, so the earliest wait longest. All text is
 escaped.
 """
 
@@ -17,7 +17,7 @@ from quorate.cluster.chaos.verdict import Verdict
 BROKER = "broker"
 LEFT, RIGHT, ROW, PLOT = 90, 20, 24, 260  # pixels
 WIDTH_MIN, WIDTH_MAX, PER_SECOND = 1100, 30_000, 7
-SHORTEST_S, LONGEST_S = 0.001, 100.0  # of the waits that are drawn
+SHORTEST_S, LONGEST_S = 0.001, 100.0  # range of the latency axis
 DOTS_MAX = 20_000
 BREACHES_MAX = 200
 TICKS_S = (5, 10, 30, 60, 300, 600, 3600)
@@ -45,7 +45,7 @@ code { font-size: 13px; } .broken { color: var(--kill); font-weight: 600; } .dim
 
 
 def page_of(verdict: Verdict, command: str) -> str:
-    """`command`: what runs the same faults again."""
+    """Return the HTML report. `command` is the command line that repeats the run."""
     order, history = verdict.order, verdict.history
     faults = "1 fault" if len(history.faults) == 1 else f"{len(history.faults)} faults"
     size = f"{faults} on {order.nodes} nodes and their broker, {len(history.accepted)} submits"
@@ -135,7 +135,7 @@ class _Chart:
             yield f'<text x="{self._x(self._start_s + second):.1f}" y="{self._bottom + 20}">{second} s</text>'
 
     def _bars(self, fault: Struck) -> Iterable[str]:
-        """One for each process that it hit, and its shade on the tasks."""
+        """Draw a bar for each process that the fault affected, and shade its period in the latency plot."""
         x = self._x(fault.began_s)
         wide = max(3.0, self._x(fault.ended_s) - x)
         kind = f'class="{fault.kind.partition(" ")[0]}"'
@@ -146,7 +146,7 @@ class _Chart:
         yield f'<g class="shade"><rect {kind} x="{x:.1f}" y="{self._top}" width="{wide:.1f}" height="{PLOT}">{title}</rect></g>'
 
     def _dots(self) -> Iterable[str]:
-        """The slowest, where there are too many."""
+        """Draw a dot per task, keeping the slowest if there are too many, and a ring around each violation."""
         runs = first_runs(self._history)
         due = {one.key: max(one.accepted_s, one.asked_s + one.delay_s) for one in reversed(self._history.accepted)}
         waits = sorted(((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs), reverse=True)[

@@ -1,8 +1,8 @@
-"""Which faults strike when: a pure function of a seed, a length and the size of the cluster.
+"""Plans the faults of a run, as a pure function of the seed, the duration and the cluster size.
 
-Faults come one after the other, each with an end, and with a calm between them that is often shorter than a recovery. A plan deals from a
-shuffled deck of all kinds, so that a short one has many of them and a long one has all. What a kind does is no matter of the plan: it asks
-whom it hits and for how long, and `faults.py` carries it out. During some faults an operator is at work too.
+Faults never overlap, but the pause between them is often shorter than a recovery. Kinds are drawn from a shuffled deck,
+so a short plan has many different kinds and a long one has all. The plan chooses only targets, times and concurrent
+maintenance; `faults.py` injects the faults.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from typing import Protocol
 
 CALM_S = (0.5, 6.0)  # often shorter than a takeover
 FIRST_AFTER_S = 1.0
-RESTART_S = 15.0  # about what one node takes to let its slow tasks end, and to start again
+RESTART_S = 15.0  # approximate time for one node to finish its slow tasks and restart
 
 
 class Target(enum.Enum):
-    """Whom a kind of fault hits."""
+    """The part of the cluster that a kind of fault affects."""
 
     NODE = "a node"
-    LEADER = "the leader"  # whoever leads when the fault begins
+    LEADER = "the leader"  # the leader at the start of the fault
     MAJORITY = "a majority"
     ALL_NODES = "all nodes"
     BROKER = "the broker"
@@ -30,19 +30,22 @@ class Target(enum.Enum):
 
 
 class Maintenance(enum.StrEnum):
-    """What an operator does while a fault strikes."""
+    """An operator action that runs during a fault."""
 
     MEMBERS = "a member is removed and added again"
     ROLL = "all nodes are restarted one by one"
 
 
-# Of the faults that admit it. A rolling restart takes as long as five faults.
+# Probability per fault that allows the action. A rolling restart takes as long as five faults.
 MAINTAINED = {Maintenance.MEMBERS: 0.25, Maintenance.ROLL: 0.06}
 
 
 class Kind(Protocol):
-    """What a plan must know of a kind of fault. `heals_s`: about what its end takes on a busy machine. `admits`: what may go on
-    meanwhile."""
+    """The properties of a kind of fault that the planner needs.
+
+    `heals_s` is roughly how long ending the fault takes on a busy machine. `admits` lists the maintenance that may run
+    during it.
+    """
 
     @property
     def name(self) -> str: ...
@@ -58,8 +61,11 @@ class Kind(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Planned:
-    """`places`: numbers of the nodes that it hits, from 0. Of the leader: who is taken for it when nobody leads. `maintained`: the
-    number of the node with which the `maintenance` begins."""
+    """One planned fault.
+
+    `places` holds the zero-based indexes of the affected nodes. For a fault of the leader, it is the fallback if there
+    is no leader. `maintained` is the index of the node with which `maintenance` starts.
+    """
 
     at_s: float
     kind: str
@@ -70,7 +76,7 @@ class Planned:
 
 
 def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int) -> list[Planned]:
-    """At least one fault; all have ended about `length_s` after the start."""
+    """Return at least one fault. The last one ends about `length_s` after the start."""
     rng = random.Random(seed)
     planned: list[Planned] = []
     deck: list[Kind] = []

@@ -1,12 +1,12 @@
-"""A network between real processes that can be cut, slowed and reset, link by link and direction by direction.
+"""A TCP proxy that can cut, slow down and reset each link between real processes, in each direction.
 
-A node's id is the address that its peers dial. The proxy listens there, in the node's place, and passes on to the address
-that the node is really bound to. Who dials is read from the first frame, which names the node; from then on each direction of the
-connection follows the rule of its directed pair (sender, receiver), whoever dialled.
+The proxy listens on a node's ID, which is the address that its peers dial, and forwards to the node's bind address. The
+first frame of a connection identifies the dialing node. After that, each direction follows the rule of its (sender,
+receiver) pair.
 
-A cut is a black hole, as a pulled cable is: nothing is delivered, nobody is told, connections stay open. What was sent into it
-is held (a bounded number of chunks, then the sender's own buffer fills) and delivered after the healing, as TCP's own repetition
-would; late frames of a former term are among the better tests of Raft. One thread, one asyncio loop.
+A cut is silent, like an unplugged cable: nothing is delivered and connections stay open. A bounded number of chunks is
+held, after which the sender's buffer fills. They are delivered after healing, as TCP retransmission would do, which
+tests Raft with late frames from earlier terms. All I/O runs in one asyncio loop on one thread.
 """
 
 from __future__ import annotations
@@ -25,16 +25,19 @@ from quorate.consensus.transport.frames import FrameReader
 from quorate.consensus.transport.handshake import Hello, decode_handshake
 
 CHUNK_BYTES = 64 * 1024
-CHUNKS_HELD_MAX = 256  # per direction of a connection; beyond, the sender's socket fills
-SENT_AGAIN_S = 0.2  # after so long Linux repeats what was not acknowledged
+CHUNKS_HELD_MAX = 256  # per direction of a connection; beyond this, the sender's socket fills
+SENT_AGAIN_S = 0.2  # Linux's minimum retransmission timeout
 FIRST_FRAME_S = 5.0
-CONTROL_S = 10.0  # a loop that does not answer for so long is broken
+CONTROL_S = 10.0  # timeout for calls into the event loop
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """What happens to bytes from one node to another. `delay_s` with up to `jitter_s` more, order kept. `loss`: the share of chunks that
-    arrive only when TCP has sent them again; what follows waits for them."""
+    """How traffic from one node to another is treated. Order is always preserved.
+
+    Each chunk is delayed by `delay_s` plus up to `jitter_s`. `loss` is the fraction of chunks that also wait for a
+    simulated retransmission, which holds up the chunks behind them.
+    """
 
     cut: bool = False
     delay_s: float = 0.0
@@ -48,7 +51,7 @@ Pair = tuple[str, str]
 
 
 def source_in_hello(data: bytes) -> str | None:
-    """The node that dials, from its first frame; None while more bytes are needed. Raises `ValueError`. Not with TLS."""
+    """Return the dialing node from its first non-TLS frame, or None if it is incomplete. Raises `ValueError`."""
     reader = FrameReader()
     reader.add(data)
     for message in reader.take(1):
@@ -60,7 +63,7 @@ def source_in_hello(data: bytes) -> str | None:
 
 
 class Proxy:
-    """`nodes`: public address (the node's id) -> bind address. Every method may be called by any thread."""
+    """A thread-safe proxy. `nodes` maps each public address, which is the node's ID, to its bind address."""
 
     def __init__(
         self, nodes: Mapping[str, str], *, seed: int = 0, source: Callable[[bytes], str | None] = source_in_hello
@@ -75,7 +78,7 @@ class Proxy:
         self._servers: list[asyncio.Server] = []
 
     def start(self) -> None:
-        """Listens on all public addresses when it returns."""
+        """Start the proxy, and return once it listens on all public addresses."""
         self._thread.start()
         self._do(self._listen())
 
@@ -97,21 +100,21 @@ class Proxy:
         self.set_rules({(sender, receiver): rule})
 
     def set_rules(self, rules: Mapping[Pair, Rule]) -> None:
-        """Replaces the rules of these pairs at one moment."""
+        """Replace the rules of these pairs atomically."""
         self._do(self._set_rules(dict(rules)))
 
     def cut(self, one: Iterable[str], other: Iterable[str]) -> None:
-        """Both ways between each of `one` and each of `other`."""
+        """Cut both directions between every node in `one` and every node in `other`."""
         ones, others = list(one), list(other)
         pairs = {pair for a in ones for b in others for pair in ((a, b), (b, a)) if a != b}
         self.set_rules(dict.fromkeys(pairs, Rule(cut=True)))
 
     def heal(self) -> None:
-        """All rules pass again."""
+        """Let all traffic pass again."""
         self.set_rules(dict.fromkeys(self._rules, PASS))
 
     def reset(self, one: str, other: str) -> int:
-        """Ends the connections between the two with a TCP reset; the number of them."""
+        """Close the connections between two nodes with a TCP reset, and return their number."""
         return int(self._do(self._reset(one, other)))
 
     def _do(self, work: Any) -> Any:
@@ -137,7 +140,7 @@ class Proxy:
                 _abort(writer)
             task.cancel()
         await asyncio.gather(*ending, return_exceptions=True)
-        await asyncio.sleep(0)  # the transports say good-bye in the next round of the loop
+        await asyncio.sleep(0)  # the transports close in the next iteration of the loop
 
     async def _set_rules(self, rules: dict[Pair, Rule]) -> None:
         for pair, rule in rules.items():
@@ -179,9 +182,9 @@ class Proxy:
                 back.cancel()
                 await asyncio.gather(there, back, return_exceptions=True)
         except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
-            _abort(writer)  # nobody is there, or no node dialled: what a dead process looks like
+            _abort(writer)  # the target is down, or the caller is not a node: behave like a dead process
         except asyncio.CancelledError:
-            pass  # reset or stop; swallowed: a cancelled connection is no error of the server
+            pass  # a reset or stop, which the server must not report as an error
         finally:
             self._connections.pop(task, None)
             for each in writers:
@@ -197,8 +200,10 @@ class Proxy:
         return sender, data
 
     async def _until_dialled(self, pair: Pair, reader: asyncio.StreamReader) -> bytes:
-        """A cut loses the first packet of a dial or its answer: nobody hears of it before both ways are open, nor later if
-        the caller has given up. Returns what it sent meanwhile. Raises `OSError`.
+        """Wait until neither direction is cut, and return the data that the caller sent meanwhile.
+
+        A real cut drops the TCP handshake, so the target must not see the connection before then, or at all if the
+        caller gives up. Raises `OSError` in that case.
         """
         more = b""
         reading = asyncio.create_task(reader.read(CHUNK_BYTES))
@@ -223,7 +228,7 @@ class Proxy:
     async def _carry(
         self, pair: Pair, first: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """One direction of one connection, until its end was delivered too."""
+        """Forward one direction of a connection until its end of stream has been delivered."""
         held: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_HELD_MAX)
         reading = asyncio.create_task(self._hold(pair, first, reader, held))
         try:
@@ -248,7 +253,7 @@ class Proxy:
     async def _hold(
         self, pair: Pair, data: bytes, reader: asyncio.StreamReader, held: asyncio.Queue[tuple[float, bytes]]
     ) -> None:
-        """The sender's side: takes what comes, with the moment from which it may be delivered. b"" is its end."""
+        """Queue the sender's chunks with their earliest delivery times. An empty chunk marks the end of the stream."""
         if data:
             await held.put((self._due(pair), data))
         while True:
@@ -276,7 +281,7 @@ def _split(address: str) -> tuple[str, int]:
 
 
 def _abort(writer: asyncio.StreamWriter) -> None:
-    """A reset (RST) instead of an orderly end."""
+    """Close the connection with a TCP reset (RST)."""
     raw = writer.get_extra_info("socket")
     if raw is not None and raw.fileno() >= 0:
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -1,7 +1,7 @@
-"""One run: a cluster of its own, work without a pause, the faults of the plan one after the other, and what is left to be judged (shell).
+"""Performs one chaos run: starts a cluster, applies load, injects the planned faults and collects the history (shell).
 
-The cluster lives in a folder of its own with a broker of its own, on loopback, and is ended whatever happens. Effects are read when all its
-processes are gone, so that one that came late is seen too.
+The cluster has its own directory and brokers, uses only loopback, and is always stopped. Effects are read after all its
+processes have exited, so that late effects are included.
 """
 
 from __future__ import annotations
@@ -50,28 +50,34 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-WHOLE_S = 30.0  # after the last fault: for all nodes to be ready
-BOUND_S = 60.0  # and for all tasks to end
-CALM_S = 2.0  # of work in a whole cluster, at the end
+WHOLE_S = 30.0  # time for all nodes to become ready after the last fault
+BOUND_S = 60.0  # time for all tasks to finish after the last fault
+CALM_S = 2.0  # final period of load on the recovered cluster
 LOOK_S = 0.5
 ASKED_S = 10.0
-EXTRA_WORKERS = 2  # of the first node, which therefore borrows tasks from the others
+EXTRA_WORKERS = 2  # for the first node, which therefore borrows tasks from the others
 EXPLAINED_MAX = 5
 PREFIX = "quorate"
-OURS = "QUORATE_"  # settings of another cluster, which this one must not hear of
+OURS = "QUORATE_"  # such variables configure a real cluster, and are hidden from this one
 KEPT = ("QUORATE_CACHE",)
 
 ENDED_ALONE = "a node ended by itself"
-NO_FAULT = "maintenance alone"  # its fault found nothing to strike
+NO_FAULT = "maintenance alone"  # the accompanying fault was skipped
 
 Tell = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What a run is asked for. `module` and `task`: the user's own handler, with its `guarantee`. `witness`: where its effects are
-    seen. `database`: the URL of a server for the accounts. `settings`: how the nodes behave, from the file `config` if there is one.
-    `only`: each fault has one of these words in its name; none: all faults."""
+    """The parameters of a run.
+
+    Attributes:
+        module, task, guarantee: The user's own handler and its guarantee.
+        witness: Where that handler's effects can be read.
+        database: The URL of a PostgreSQL server for the accounts.
+        settings: The nodes' settings, from the file `config` if there is one.
+        only: If not empty, only faults whose name contains one of these words are injected.
+    """
 
     seed: int
     length_s: float
@@ -87,7 +93,7 @@ class Order:
     only: tuple[str, ...] = ()
 
     def command(self) -> list[str]:
-        """The same faults again."""
+        """Return the command line that repeats this run."""
         own = ["--handlers", self.module, "--task", self.task] if self.task else []
         own += ["--witness", shown(self.witness)] if self.witness else []
         own += ["--database", shown(self.database)] if self.database else []
@@ -103,7 +109,7 @@ class Order:
         return plan_faults(self.kinds(), seed=self.seed, length_s=self.length_s, nodes=self.nodes)
 
     def kinds(self) -> tuple[Fault, ...]:
-        """Raises `SettingsError` when one of the words stands in none."""
+        """Return the selected kinds of faults. Raises `SettingsError` if a word in `only` matches none."""
         kinds = KINDS + (KINDS_OF_SEVERAL_BROKERS if self.brokers > 1 else ())
         if unknown := [word for word in self.only if not any(word in kind.name for kind in kinds)]:
             names = ", ".join(kind.name for kind in kinds)
@@ -112,12 +118,15 @@ class Order:
 
 
 def run_chaos(order: Order, folder: Path, tell: Tell) -> History:
-    """`folder` is empty; `tell` gets a line for people now and then. Raises `QuorateError` and `BrokerError` when it could not be run."""
+    """Perform a run in the empty `folder`, passing progress messages to `tell`.
+
+    Raises `QuorateError` or `BrokerError` if the run could not be performed.
+    """
     witness = Witness(order.witness) if order.witness else None
     with open_bank(folder / "accounts.sqlite", order.database) as bank:
         history = _play_all(order, folder, bank, tell)
         balances, transfers = read_bank(bank)
-    if order.database:  # what goes from there stays here
+    if order.database:  # keep a local copy, because the schema has been dropped
         make_file(folder / "accounts.sqlite", balances, transfers)
     return replace(
         history,
@@ -130,7 +139,7 @@ def run_chaos(order: Order, folder: Path, tell: Tell) -> History:
 
 
 def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
-    """When it returns, no process of the cluster is left."""
+    """Start the cluster, run the workload and the faults, and stop the cluster."""
     effects = folder / "effects.log"
     with ExitStack() as ended:
         ended.enter_context(_own_environment({BANK: bank}))
@@ -141,7 +150,8 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
             set_up(client, effects)
         site.orders.start()
         offsets = OffsetWatch(site.brokers.bootstrap, PREFIX)
-        if order.brokers == 1 or order.settings.acks == "all":  # else Kafka acknowledges records before it shows them
+        # Otherwise Kafka acknowledges records before they are readable.
+        if order.brokers == 1 or order.settings.acks == "all":
             offsets.start()
             ended.callback(offsets.stop)
         submitter = Submitter(site.addresses, draw, folder / "submits.jsonl")
@@ -161,7 +171,7 @@ def _play_all(order: Order, folder: Path, bank: str, tell: Tell) -> History:
 
 
 def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
-    """The cluster, up, with its broker and its network. `ended` ends them in the other order."""
+    """Start the network, the brokers and the nodes. `ended` stops them in reverse order."""
     ways = [f"NODE{number + 1}" for number in range(order.nodes)]
     brokers = Brokers(folder, order.brokers, ways, PROXY_HOST)
     kafka = [brokers.addresses_of(way) for way in ways]
@@ -201,8 +211,11 @@ def _build(order: Order, folder: Path, effects: Path, ended: ExitStack) -> Site:
 
 
 def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[Struck]:
-    """Carries out the plan. A fault that could not end in time leaves the next ones late, never two at once. One that left trouble
-    is the last: the next counts on a whole cluster, and could wipe the only copy of the ledger."""
+    """Inject the planned faults. A fault that ends late delays the next ones, so they never overlap.
+
+    Injection stops after a fault that reports trouble: the next one assumes a healthy cluster, and could wipe the only
+    copy of the ledger.
+    """
     kinds = {kind.name: kind for kind in order.kinds()}
     began, faults = time.monotonic(), []
     for planned in order.plan():
@@ -230,7 +243,7 @@ def _strike(order: Order, site: Site, submitter: Submitter, tell: Tell) -> list[
 
 
 def _ended_alone(site: Site) -> list[Struck]:
-    """Between two faults all nodes run. One that does not was ended by nobody: it is started again, and judged."""
+    """Restart the nodes that are down between two faults, and report those whose exit no fault explains."""
     ended, now_s = site.ended(), time.time()
     excused = [name for name in ended if site.is_excused(name)]
     site.start(list(ended))
@@ -253,7 +266,7 @@ def _names(planned: Planned, kind: Fault, site: Site) -> tuple[str, ...]:
 
 
 def _play_maintained(planned: Planned, kind: Fault, names: tuple[str, ...], site: Site) -> Struck:
-    """The fault, and beside it what the plan has an operator do."""
+    """Inject a fault while its planned maintenance, if any, runs in another thread."""
     if planned.maintenance is None:
         return _play(planned, kind, names, site)
     with ThreadPoolExecutor(1, "chaos-maintenance") as operator:
@@ -282,14 +295,14 @@ def _play(planned: Planned, kind: Fault, names: tuple[str, ...], site: Site) -> 
             time.sleep(planned.lasts_s)
         finally:
             kind.end(site, names)
-    except Unavailable as error:  # a node did not end when it was told to
+    except Unavailable as error:  # a node did not exit or recover in time
         trouble = str(error)
     off_s = kind.off_s if isinstance(kind, SetClock) else 0.0
     return Struck(kind=kind.name, names=names, began_s=began_s, ended_s=time.time(), trouble=trouble, clock_off_s=off_s)
 
 
 def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects: Path, tell: Tell) -> History:
-    """Waits until the cluster is whole and all tasks have ended, or `BOUND_S` are over."""
+    """Wait up to `BOUND_S` for the cluster to recover and all tasks to finish, and return the history so far."""
     tell("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + BOUND_S
     missing = site.await_whole(time.monotonic() + WHOLE_S)
@@ -330,7 +343,7 @@ def _settle(site: Site, submitter: Submitter, faults: Sequence[Struck], effects:
 
 
 def _await_ends(client: Client, works: Mapping[int, Work], deadline: float) -> dict[int, TaskState]:
-    """The state of each key, when all have ended or the time is over. Empty when no node can tell."""
+    """Return each key's state once all have settled or the deadline passes. Empty if no node answers."""
     states: dict[int, TaskState] = {}
     still_open = list(works)
     while still_open:

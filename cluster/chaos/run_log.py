@@ -1,4 +1,4 @@
-"""What many runs come to: one JSON object a run, and their sum as a table (pure, but for the file)."""
+"""Logs each chaos run as one line of JSON, and summarizes such a log as a table."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Run = dict[str, Any]
 
 
 def run_of(verdict: Verdict) -> Run:
-    """`recoveries_s`: for each kind of fault, as `judges.recoveries` says."""
+    """Return the log entry of a run. `recoveries_s` groups the result of `judges.recoveries` by kind of fault."""
     history = verdict.history
     by_kind: dict[str, list[float]] = defaultdict(list)
     for fault, wait_s in zip(history.faults, recoveries(history), strict=True):
@@ -34,7 +34,7 @@ def run_of(verdict: Verdict) -> Run:
 
 
 def require_writable(file: Path) -> None:
-    """Before a run, which would be lost for it. Raises `SettingsError`."""
+    """Raise `SettingsError` if the log is not writable. Call it before the run, so that no result is lost."""
     try:
         file.open("a").close()
     except OSError as error:
@@ -47,7 +47,7 @@ def add_run(file: Path, verdict: Verdict) -> None:
 
 
 def read_runs(file: Path) -> list[Run]:
-    """Raises `SettingsError`."""
+    """Return the runs in a log file. Raises `SettingsError`."""
     runs: list[Run] = []
     try:
         for number, line in enumerate(file.read_text(encoding="utf-8").splitlines(), 1):
@@ -63,7 +63,7 @@ def read_runs(file: Path) -> list[Run]:
 
 
 def summary_of(runs: Sequence[Run]) -> str:
-    """Markdown."""
+    """Summarize the runs in Markdown."""
     by_kind: dict[str, list[float]] = defaultdict(list)
     for run in runs:
         for kind, waits in run["recoveries_s"].items():
@@ -94,7 +94,7 @@ def _broken(runs: Sequence[Run]) -> str:
 
 
 def _row(kind: str, waits: Iterable[float]) -> str:
-    """By nearest rank: each figure is one that was measured."""
+    """Return a table row. Percentiles use the nearest rank, so every figure is a measured value."""
     ranked = sorted(waits)
     if not ranked:
         return f"| {kind} | 0 | | | |"

@@ -1,6 +1,6 @@
-"""What faults may hit: nodes, workers, the broker and the network of one local cluster, which this program started itself (shell).
+"""Controls the targets of faults: the nodes, workers, brokers and network of the run's own cluster (shell).
 
-Signals go to processes by their id, and only if they are still those that were started. Nothing else on the machine is touched.
+Signals are sent by process ID, and only to processes that this run started.
 """
 
 from __future__ import annotations
@@ -27,21 +27,22 @@ from quorate.cluster.local.process_ends import children_of, send
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.views import NodeView
 
-LEADER_WITHIN_S = 3.0  # nobody may lead just now: that is no reason to wait with a fault
-WORKER_WITHIN_S = 10.0  # its node may have started just now
-END_S = 20.0  # for a node that is told to, beyond its grace
-LEDGER_S = 60.0  # until a node writes into its ledger: on a busy machine the others may still be starting
+LEADER_WITHIN_S = 3.0  # there may be no leader, which must not delay a fault for long
+WORKER_WITHIN_S = 10.0  # the node may have just started
+END_S = 20.0  # time for a node to shut down, in addition to its grace period
+LEDGER_S = 60.0  # time until a node writes to its ledger; on a busy machine the others may still be starting
 LOOK_S = 0.1
 BURDEN_S, BURDEN_BYTES = 2.0, 100_000
-FEW_DESCRIPTORS = 3  # those of each process
-LEDGER = "ledger"  # in the data directory of a node
+FEW_DESCRIPTORS = 3  # only stdin, stdout and stderr
+LEDGER = "ledger"  # subdirectory of a node's data directory
 LAST_WORDS_BYTES = 1 << 13
 
 
 class Site:
-    """`cluster` is up, over `brokers`, and its nodes reach one another and the broker through `network`. `grace_s`: their setting.
+    """A running `cluster`, whose nodes reach each other and `brokers` through `network`.
 
-    `is_ending`: the run is given up, and who works beside a fault is to stop."""
+    `grace_s` is the nodes' grace period. `is_ending` is set when the run is aborted, to stop concurrent maintenance.
+    """
 
     def __init__(
         self,
@@ -60,7 +61,7 @@ class Site:
         self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)
         self._limited: list[tuple[psutil.Process, int, tuple[int, int]]] = []
-        self._excused: dict[str, int] = {}  # the process of a node that may end of what was done to it
+        self._excused: dict[str, int] = {}  # by node name: the ID of a process that a fault may cause to exit
         self._client = Client(self.addresses, timeout_s=5.0)
 
     def close(self) -> None:
@@ -73,7 +74,7 @@ class Site:
             return []
 
     def leader(self) -> str | None:
-        """Who leads; None when nobody does for a while."""
+        """Return the leader's name, or None if there is none within `LEADER_WITHIN_S`."""
         deadline = time.monotonic() + LEADER_WITHIN_S
         while True:
             leading = [view for view in self.views() if view.is_leader]
@@ -84,7 +85,7 @@ class Site:
             time.sleep(LOOK_S)
 
     def await_whole(self, deadline: float) -> list[str]:
-        """-> the nodes that are not ready by then, each with what it lacks; `deadline` is monotonic."""
+        """Wait until all nodes are ready or the monotonic `deadline` passes. Return the unready ones with reasons."""
         while True:
             said = {view.name: view.why_not_ready for view in self.views()}
             lacking = {name: what for name in self.names if (what := said.get(name, "no answer"))}
@@ -94,17 +95,17 @@ class Site:
             time.sleep(LOOK_S)
 
     def signal(self, names: Sequence[str], number: Signals) -> None:
-        """To all of them at once."""
+        """Signal these nodes as nearly simultaneously as possible."""
         for process in [process for name in names if (process := self._process(name)) is not None]:
             send(process, number)
 
     def ended(self) -> dict[str, str]:
-        """The nodes that do not run, each with the last line of its log."""
+        """Return the last log line of each node that is not running."""
         state = read_state(self._cluster.directory)
         return {name: last_words(named(state, name)) for name in self.names if self._process(name) is None}
 
     def kill(self, names: Sequence[str]) -> None:
-        """SIGKILL; returns when they are gone."""
+        """Send SIGKILL to these nodes and wait for them to exit."""
         self.signal(names, SIGKILL)
         for name in names:
             self._cluster.kill(name)
@@ -117,12 +118,12 @@ class Site:
         try:
             self._cluster.restart_node(name, timeout_s=self._grace_s + END_S)
         except Unavailable:
-            self._excused[name] = self._pid(name)  # this is told, and not that it ended of the signal
-            self.signal([name], SIGABRT)  # then its log has what each of its threads is at
+            self._excused[name] = self._pid(name)  # report the failed restart, not the exit that the signal causes
+            self.signal([name], SIGABRT)  # makes the node dump the stack of each thread into its log
             raise
 
     def fail_disk(self, name: str) -> None:
-        """The node's process can make no file longer than its ledger is now. Its log has room for why it ends."""
+        """Limit the node's file size to that of its journal, but leave enough for the log to record why it exits."""
         process, folder = self._process(name), self._folder(name)
         if process is not None:
             journal_bytes = max(file.stat().st_size for file in (folder / LEDGER).glob("journal-*"))
@@ -132,35 +133,35 @@ class Site:
                 process.rlimit(psutil.RLIMIT_FSIZE, (size_bytes, most_bytes))
 
     def limit_descriptors(self, name: str) -> None:
-        """The node's process can open no file and no connection, whatever it closes. What is open stays."""
+        """Prevent the node from opening files and connections, even after it closes some. Open ones keep working."""
         self._limit(name, psutil.RLIMIT_NOFILE, lambda _: FEW_DESCRIPTORS)
 
     def limit_memory(self, name: str) -> None:
-        """The node's process gets no more than it has. It may end of that, long after the fault too: it lets its tasks end first."""
+        """Limit the node to its current memory. It may exit long after the fault, as it finishes its tasks first."""
         self._excused[name] = self._pid(name)
         self._limit(name, psutil.RLIMIT_DATA, lambda process: process.memory_info().data)
 
     def is_excused(self, name: str) -> bool:
-        """Whether the last process of this node may have ended of what was done to it here."""
+        """Return whether a fault may have caused the exit of this node's latest process."""
         pid = self._pid(name)
         return pid > 0 and self._excused.get(name) == pid
 
     def start_excused(self, but: Sequence[str] = ()) -> None:
-        """Those that have ended of an earlier fault, as their supervisor would: whoever waits for the cluster may need them."""
+        """Restart the nodes that exited because of an earlier fault, as a supervisor would."""
         self.start([name for name in self.ended() if name not in but and self.is_excused(name)])
 
     def _pid(self, name: str) -> int:
-        """0: it was killed, and not started since."""
+        """Return the node's process ID, or 0 if it was killed and has not been restarted."""
         return int(named(read_state(self._cluster.directory), name)["pid"] or 0)
 
     def burden(self, name: str) -> None:
-        """Submits that need memory, and whose tasks do nothing."""
+        """Submit large tasks that do nothing, to make the node allocate memory."""
         address = named(read_state(self._cluster.directory), name)["api"]
         with suppress(QuorateError), Client(address, timeout_s=BURDEN_S) as client:
             client.submit_many("chaos_burden", [(bytes(BURDEN_BYTES),)] * 100)
 
     def _limit(self, name: str, resource: int, count: Callable[[psutil.Process], int]) -> None:
-        """Until `lift_limits`."""
+        """Lower a resource limit of the node until `lift_limits` is called."""
         process = self._process(name)
         if process is not None:
             with suppress(psutil.NoSuchProcess):
@@ -175,7 +176,7 @@ class Site:
                 process.rlimit(resource, before)
 
     def await_ends(self, names: Sequence[str]) -> None:
-        """Until these nodes have ended by themselves. Raises `Unavailable`."""
+        """Wait for these nodes to exit by themselves. Raises `Unavailable`."""
         deadline = time.monotonic() + LEDGER_S
         while running := [name for name in names if self._process(name) is not None]:
             if time.monotonic() >= deadline:
@@ -184,11 +185,11 @@ class Site:
             time.sleep(LOOK_S)
 
     def remove_ledger(self, name: str) -> None:
-        """Of a node that does not run."""
+        """Delete the ledger of a stopped node."""
         shutil.rmtree(self._folder(name) / LEDGER)
 
     def flip_bit(self, name: str) -> None:
-        """Of the journal of a node that does not run, anywhere."""
+        """Flip a random bit in the journal of a stopped node."""
         journal = max((self._folder(name) / LEDGER).glob("journal-*"))
         with journal.open("r+b") as file:
             place = random.randrange(journal.stat().st_size)
@@ -198,7 +199,7 @@ class Site:
             file.write(bytes([byte ^ (1 << random.randrange(8))]))
 
     def start_damaged(self, name: str) -> None:
-        """A node may refuse to start with such a ledger. Then it gets another, as it advises. Raises `Unavailable`."""
+        """Start a node with a damaged ledger. If it refuses, delete the ledger as it advises. Raises `Unavailable`."""
         log = self._folder(name) / "node.log"
         said_before = log.stat().st_size
         self.start([name])
@@ -217,7 +218,7 @@ class Site:
         self.await_ledgers([name])
 
     def await_ledgers(self, names: Sequence[str]) -> None:
-        """Until the ledgers of these nodes have all that the others have agreed on: a session is the newest of it. Raises `Unavailable`."""
+        """Wait until these nodes have a session, which shows that their ledgers caught up. Raises `Unavailable`."""
         deadline = time.monotonic() + LEDGER_S
         while not {view.name for view in self.views() if view.session is not None}.issuperset(names):
             if time.monotonic() >= deadline:
@@ -228,7 +229,7 @@ class Site:
             time.sleep(LOOK_S)
 
     def worker(self, name: str) -> psutil.Process | None:
-        """A worker process of this node; None when it has none for a while."""
+        """Return a worker process of this node, or None if it has none within `WORKER_WITHIN_S`."""
         deadline = time.monotonic() + WORKER_WITHIN_S
         while True:
             node = self._process(name)
@@ -244,7 +245,7 @@ class Site:
         return Path(named(read_state(self._cluster.directory), name)["data_dir"])
 
     def processes(self) -> dict[str, psutil.Process]:
-        """Of the nodes that run."""
+        """Return the process of each running node."""
         found = {name: self._process(name) for name in self.names}
         return {name: process for name, process in found.items() if process is not None}
 

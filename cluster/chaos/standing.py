@@ -32,7 +32,7 @@ def release_backlog(client: Client, deadline: float) -> None:
 
 
 def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
-    """How often it has fired, when all that has run or the time is over. None: the cluster did not answer."""
+    """Pause the schedule, wait for its tasks, and return its number of firings, or None if no node answered."""
     fired: int | None = None
     is_paused = False
     while time.monotonic() < deadline:

@@ -1,6 +1,6 @@
-"""The client of a run: a thread that submits all the time, at a low steady rate, and writes down each answer before it goes on (shell).
+"""Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing (shell).
 
-A submit without an answer is repeated under the same key until it has one, as an application should do it.
+An unanswered submit is repeated with the same key until it is answered, as an application should do.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Exhausted, Refused, Unavailable
 from quorate.cluster.values.task import NewTask, Submitted
 
-RATE_S = 60.0  # tasks a second: about a tenth of what two busy cores carry
+RATE_S = 60.0  # tasks per second: about a tenth of what two busy cores can handle
 ATTEMPT_S = 5.0
 AGAIN_S = 0.1
 CANCELS_AT_ONCE = 4
@@ -31,16 +31,16 @@ SKIPPED = {(Work.BACKLOGGED, "resource-exhausted"), (Work.SPECIAL, "unknown-hand
 
 
 class Submitter:
-    """`draw(number)` is the task of a submit. `file`: one JSON object a line, for each submit that was answered."""
+    """A thread that submits the tasks from `draw(number)`, and logs each accepted one to `file` as a line of JSON."""
 
     def __init__(self, addresses: str, draw: Callable[[int], tuple[Work, NewTask]], file: Path) -> None:
         self.accepted: list[Accepted] = []
         self.cancelled: set[int] = set()
-        self.refused: str = ""  # why it ended early: a submit was refused, which no repetition would change
-        self.is_yours_refused = False  # it was one of the user's own handler, which may be wrong
+        self.refused: str = ""  # the error, if a permanent refusal stopped the thread
+        self.is_yours_refused = False  # whether the refused task was for the user's handler, which may be at fault
         self._client, self._draw, self._file = Client(addresses, timeout_s=ATTEMPT_S), draw, file
         self._stopping, self._giving_up = threading.Event(), threading.Event()
-        self._cancels = ThreadPoolExecutor(CANCELS_AT_ONCE, "chaos-cancels")  # they take longer than submits
+        self._cancels = ThreadPoolExecutor(CANCELS_AT_ONCE, "chaos-cancels")  # cancellations are slower than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
 
     def submit_backlog(self, tasks: Mapping[int, NewTask]) -> None:
@@ -61,7 +61,7 @@ class Submitter:
         self._thread.start()
 
     def stop(self, timeout_s: float) -> bool:
-        """The submit that is on its way gets this time for its answer. False: it had none, so the cluster takes no tasks."""
+        """Stop submitting. Return False if the submit in progress was not answered within `timeout_s`."""
         self._stopping.set()
         self._thread.join(timeout_s)
         is_answered = not self._thread.is_alive()
@@ -77,11 +77,12 @@ class Submitter:
             number = 0
             while not self._stopping.wait(max(0.0, next_s - time.monotonic())):
                 number += 1
-                next_s = max(next_s + 1 / RATE_S, time.monotonic() - 1.0)  # after an outage it catches up for a second
+                # After an outage, catch up by at most one second.
+                next_s = max(next_s + 1 / RATE_S, time.monotonic() - 1.0)
                 work, task = self._draw(number)
                 try:
                     accepted = self._submit(number, work, task)
-                except Exception as error:  # whatever it was: the run must not go on without its submits
+                except Exception as error:  # any error must stop the run, which is pointless without submits
                     self.is_yours_refused = work is Work.YOURS
                     self.refused = f"submit {number} of {task.handler!r} was refused: {error}"
                     return
@@ -120,7 +121,7 @@ class Submitter:
         return None
 
     def _cancel(self, key: int) -> None:
-        """Without an answer it may be cancelled, or may have begun."""
+        """Cancel a task, and record its key only if the cluster confirms that it never started."""
         with suppress(Unavailable):
             (answer,) = self._client.cancel([key], timeout_s=ATTEMPT_S)
             if has_never_run(answer):

@@ -1,4 +1,4 @@
-"""What a run comes to: each promise, kept or broken, and the counts that give it weight (pure but for what it is given)."""
+"""The result of a chaos run: the violations of each invariant, and statistics that show what was tested."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Verdict:
         return "All invariants held" if self.is_kept else "An invariant was violated"
 
     def as_json(self) -> dict[str, Any]:
-        """What `--json` prints."""
+        """Return the object that `--json` prints."""
         waits = recoveries(self.history)
         return {
             "kept": self.is_kept,
@@ -59,7 +59,7 @@ class Verdict:
         }
 
     def as_text(self) -> str:
-        """For a terminal."""
+        """Return the report for a terminal."""
         values = self.as_json()
         lines = [
             f"{'FAILED' if found else 'passed':<7} {title_of(promise)}" for promise, found in self.breaches.items()

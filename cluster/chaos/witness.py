@@ -1,10 +1,12 @@
-"""The witness of a user's own handler: a place that the user names, with the number of the submit in a line or row for each effect (shell).
+"""Counts the effects of the user's own handler at a location that the user names (shell).
 
-    /srv/sent.txt                                  a file
-    https://mail.example/sent                      what a service answers
-    postgresql://ann@db/shop#mails.number          a column of a table; sqlite:///srv/shop.db#mails.number
+The location has one line or row per effect, which holds the sequence number of the submit. It is one of:
 
-Numbers begin at 1 in each run, so what was there before is subtracted.
+- a file: /srv/sent.txt
+- an HTTP response: https://mail.example/sent
+- a table column: postgresql://ann@db/shop#mails.number or sqlite:///srv/shop.db#mails.number
+
+Numbers start at 1 in every run, so the entries from before the run are subtracted.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ _COLUMN = re.compile(r"(?P<table>\w+(\.\w+)?)\.(?P<column>\w+)")
 
 
 class Witness:
-    """Made before the run. Raises `SettingsError` when it cannot be asked."""
+    """Counts effects at `place`. Create it before the run. Raises `SettingsError` if `place` cannot be read."""
 
     def __init__(self, place: str) -> None:
         self._place = place
@@ -35,7 +37,7 @@ class Witness:
             raise SettingsError(str(error)) from None
 
     def effects(self) -> Counter[int]:
-        """How many each submit has had since. Raises `Unavailable`."""
+        """Return the number of new effects by submit number. Raises `Unavailable`."""
         return _read(self._place) - self._before
 
 
@@ -50,7 +52,7 @@ def _read(place: str) -> Counter[int]:
         return Counter(_numbers(file.read_text(encoding="utf-8").splitlines())) if file.exists() else Counter()
     except SettingsError:
         raise
-    except Exception as error:  # of the file, the service, or the driver of the data base
+    except Exception as error:  # from the file, the service or the database driver
         raise Unavailable(f"--witness {shown(place)} cannot be read: {' '.join(str(error).split())}") from None
 
 

@@ -1,7 +1,6 @@
-"""The work of a run: which task each submit is, drawn from the seed, and what its effects are read from (shell around a file).
+"""Generates the tasks of a chaos run from its seed, and reads their effects (shell).
 
-`handlers.py` runs in the cluster's workers. Effects are left outside of the cluster: a line in a file, or a transfer between accounts
-(`bank.py`).
+The handlers are in `handlers.py`. An effect is a line in a file, or a transfer between accounts (`bank.py`).
 """
 
 from __future__ import annotations
@@ -14,8 +13,8 @@ from quorate.cluster.chaos.history import Effect, Work
 from quorate.cluster.values.task import NewTask
 from quorate.executor import encode_arguments
 
-HANDLERS = "quorate.cluster.chaos.handlers"  # by name: who imports them has them
-BANK = "QUORATE_CHAOS_BANK"  # in the environment of the nodes: the address of the accounts
+HANDLERS = "quorate.cluster.chaos.handlers"  # not imported here, because that would register the handlers
+BANK = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
 SPECIAL = "QUORATE_CHAOS_SPECIAL"  # set in the environment of the one node that has the handler `chaos_special`
 SHARES = {
     Work.AT_LEAST_ONCE: 40,
@@ -28,21 +27,21 @@ SHARES = {
     Work.LIMITED: 5,
     Work.BACKLOGGED: 4,  # slightly more than its rate limit allows
     Work.SPECIAL: 8,
-    Work.YOURS: 20,  # only when there is one
+    Work.YOURS: 20,  # only if the user gave a handler
 }
 DELAY_S = (0.5, 5.0)
-CANCEL_S = 3.0  # so long a task waits that is cancelled at once
-LIMIT, LIMITED_S = 2, 0.1  # so many at once, for so long each
+CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
+LIMIT, LIMITED_S = 2, 0.1  # the concurrency limit, and the duration of each limited task
 BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
 # Some special tasks are too large to travel with a loan. They also fill the log, so the backlog gets copied forward.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
-SUBMITS_PER_VALUE = 3  # on the average
-SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # what a task works, and how many work for long
-SLOW_S = (10.0, 20.0)  # others take over the tasks of a silent node after 11 s and more
+SUBMITS_PER_VALUE = 3  # on average
+SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # task durations, and the fraction of long tasks
+SLOW_S = (10.0, 20.0)  # a silent node's tasks are taken over after 11 s or more
 
 
 def draw_task(seed: int, number: int, effects: Path, own_handler: str = "") -> tuple[Work, NewTask]:
-    """The submit of this number: the same for the same seed."""
+    """Return the task with this sequence number, which is always the same for the same seed."""
     rng = random.Random(f"{seed} {number}")
     works = [work for work in SHARES if own_handler or work is not Work.YOURS]
     (work,) = rng.choices(works, [SHARES[one] for one in works])
