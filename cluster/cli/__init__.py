@@ -1,1 +1,1 @@
-"""The `quorate` command: one file a command, collected in main.py."""
+"""The `quorate` command, with one module per subcommand. `commands.py` lists them."""

@@ -1,4 +1,4 @@
-"""`quorate cancel KEY ..`: tasks that are not to run any more, by key or all of a file that was submitted."""
+"""`quorate cancel`: cancels tasks by key, or all tasks that were submitted from a file."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import Cancellation, CancelState
 
-TOLD_MAX = 20  # more are counted
+TOLD_MAX = 20  # further tasks are only counted
 
 
 @asks
@@ -62,7 +62,7 @@ def _say(answers: list[Cancellation]) -> None:
 
 
 def sentence(one: Cancellation) -> str:
-    """For people."""
+    """Describe the result of a cancellation in one line."""
     match one.state:
         case CancelState.CANCELLED if one.node:
             more = f": it was interrupted on {one.node} and may have had part of its effect"

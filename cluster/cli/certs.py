@@ -1,4 +1,4 @@
-"""`quorate certs`: an authority for the cluster, and a certificate for each node and remote worker, for mutual TLS."""
+"""`quorate certs`: creates a certificate authority, and certificates for nodes and remote workers, for mutual TLS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def ca(directory: FolderOption, overwrite: OverwriteOption = False, json_output:
 
     Every node needs ca.crt. Keep ca.key private, and do not copy it to the nodes.
     """
-    from quorate.consensus import CertificateError, make_authority  # here: the other commands start faster without it
+    from quorate.consensus import CertificateError, make_authority  # imported late so that other commands start faster
 
     try:
         made = make_authority(directory, overwrite=overwrite)

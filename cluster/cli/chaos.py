@@ -1,4 +1,4 @@
-"""`quorate chaos`: faults on a cluster of its own while it works, and the proof that each promise was kept (shell)."""
+"""`quorate chaos`: injects faults into a temporary cluster under load, and checks the invariants (shell)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 EXIT_BROKEN = 1
 EXIT_NOT_RUN = 2
-SEEDS = 1_000_000  # short enough to be typed again
+SEEDS = 1_000_000  # keeps seeds short enough to retype
 
 
 class Acks(StrEnum):
@@ -106,7 +106,7 @@ def chaos(
     Kills, pauses and disconnects nodes and brokers under load, then checks the invariants. Exits with status 1 if
     an invariant was violated, or 2 if the test could not run.
     """
-    # Here: what nodes need is not there on the systems of all who submit
+    # Imported late, because a machine that only submits tasks may lack the node's dependencies.
     from quorate.cluster.chaos.folder import write_story
     from quorate.cluster.chaos.run import Order, run_chaos
     from quorate.cluster.chaos.run_log import add_run, read_runs, require_writable, summary_of
@@ -138,21 +138,21 @@ def chaos(
             require_writable(log)
         order = _completed(order, acks)
         folder = _folder(keep)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # of a cancelled CI job: the cluster must end too
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # a cancelled CI job must stop the cluster too
     echo(f"seed {order.seed}; working directory {folder}", err=True)
     try:
         verdict = Verdict(order=order, history=run_chaos(order, folder, lambda line: echo(line, err=True)))
         page = write_story(folder, verdict)
         if log is not None:
             add_run(log, verdict)
-    except (KeyboardInterrupt, Refused) as error:  # nothing in the folder would say more
+    except (KeyboardInterrupt, Refused) as error:  # the folder holds nothing that explains these
         if keep is None:
             shutil.rmtree(folder, ignore_errors=True)
         raise ending(str(error) or "interrupted", EXIT_NOT_RUN) from None
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
         raise ending(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
     echo(json_text.dumps(verdict.as_json()) if json else verdict.as_text())
-    if verdict.is_kept:  # else topics and ledgers are evidence
+    if verdict.is_kept:  # otherwise the topics and ledgers are kept as evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
     if keep or not verdict.is_kept:
         echo(f"report: {page}", err=True)
@@ -160,7 +160,7 @@ def chaos(
 
 
 def _completed(order: Order, acks: Acks | None) -> Order:
-    """With what the user's file of settings and module say. Raises `SettingsError`."""
+    """Validate the options, and add the user's config file and handler to `order`. Raises `SettingsError`."""
     from quorate.cluster.chaos.own_parts import own_handler, own_settings
 
     if order.brokers == 2:
@@ -181,7 +181,7 @@ def _completed(order: Order, acks: Acks | None) -> Order:
 
 
 def _folder(keep: Path | None) -> Path:
-    """Empty. Raises `SettingsError`."""
+    """Return an empty directory for the run. Raises `SettingsError`."""
     if keep is None:
         return Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     folder = keep.resolve()

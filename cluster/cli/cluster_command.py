@@ -1,4 +1,4 @@
-"""What all commands that ask a cluster have in common: how it is found, and that an error ends them with one sentence."""
+"""Decorators that give a command a client for the cluster, and report its errors in one line."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ WHERE = (("api", ApiOption), ("directory", DirOption))
 
 
 def asks(command: Command) -> Command:
-    """Of `command(client, ..)` makes a command with the options --api and --dir."""
+    """Turn `command(client, ...)` into a command with the options --api and --dir."""
     return asks_with(KEYS_BLOCK)(command)
 
 
 def asks_with(keys_block: int) -> Callable[[Command], Command]:
-    """As `asks`; the client draws so many keys at a time."""
+    """Like `asks`, with a client that reserves `keys_block` keys at a time."""
     return partial(_asking, keys_block)
 
 
@@ -33,7 +33,7 @@ def _asking(keys_block: int, command: Command) -> Command:
 
     own = [one.replace(kind=Parameter.KEYWORD_ONLY) for one in signature(command, eval_str=True).parameters.values()]
     where = [Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=kind) for name, kind in WHERE]
-    del asking.__wrapped__  # else typer would read its hints
+    del asking.__wrapped__  # otherwise Typer would read the wrapped function's type hints
     asking.__annotations__ = {}
     asking.__signature__ = Signature([*own[1:], *where])  # type: ignore[attr-defined]
     return asking

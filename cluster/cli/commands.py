@@ -1,4 +1,4 @@
-"""Which commands there are, and where. One is imported when it is asked for: all of them take half a second."""
+"""Lists the subcommands and imports each on demand, because importing all of them takes half a second."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _MODULES = dict.fromkeys(("pause", "resume", "purge"), "limit")  # any other com
 
 
 class Commands(Mapping[str, Any]):
-    """Name -> command, in the place of the dictionary that a group has."""
+    """A lazy replacement for a Typer group's dictionary of commands by name."""
 
     def __getitem__(self, name: str) -> Any:
         return _load(name, _PANEL_OF[name])

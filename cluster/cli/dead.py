@@ -1,7 +1,7 @@
-"""`quorate dead list|show|retry|discard`: tasks that failed for good, one by one or in bulk.
+"""`quorate dead`: lists, shows, retries and discards tasks in the dead-letter queue.
 
-Each call deals with a slice of the dead topic and says how far it came; what was dealt with is settled before it is told. So a run that is
-stopped in the middle loses nothing and repeats nothing: run it again.
+Each API call processes one slice of the dead-letter topic, and stores its changes before it reports them. An
+interrupted command can therefore be run again without losing or repeating anything.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
 from quorate.executor import PayloadError, decode_arguments
 
-NAMES_MAX = 1000  # on one command line
+NAMES_MAX = 1000  # per command line
 ERRORS_SHOWN = 5
 NAMES_HELP = "Task keys, or the PARTITION:OFFSET of a record that is not a valid task."
 
@@ -182,7 +182,7 @@ def _settle(client: Client, verb: str, chosen: DeadFilter, who: str | None, json
 
 
 def _newest(client: Client, chosen: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
-    """And how many there are; the topic is read from its oldest record on."""
+    """Return the newest `limit` dead tasks and the total count. The topic is read from its oldest record."""
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
@@ -278,7 +278,7 @@ def say_attempts(attempts: Iterable[AttemptView]) -> None:
 
 
 def arguments(encoded: bytes | None) -> Any:
-    """For people and programs: positional and named ones; text that says so where they cannot be read."""
+    """Decode stored arguments for display. Return an explanatory string if they are unreadable."""
     if encoded is None:
         return None
     try:

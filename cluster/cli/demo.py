@@ -1,7 +1,8 @@
-"""`quorate demo`: a real job on a real cluster, whose leader is killed on the way, and the proof at the end (shell).
+"""`quorate demo`: runs a job on a local cluster, kills the leader, and verifies that no task is lost (shell).
 
-Every file of the standard library becomes one task. The proof asks three witnesses that outlive the program's own counters: Kafka for what
-was submitted, the ledger for what was executed, an SQLite file for what happened. `quorate.cluster.local.audit` judges them.
+Each file of the standard library becomes one task. `quorate.cluster.local.audit` compares three sources that are
+independent of this program's counters: Kafka for submitted tasks, the ledger for executed tasks, and an SQLite file for
+their effects.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from quorate.executor.printable import printable
 
 PREFIX = "quorate"
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
-SUBMIT_TASKS = 200  # one call: small enough for a moving bar, far below the client's limit
+SUBMIT_TASKS = 200  # per call: small enough to keep the progress bar moving, and far below the client's limit
 KILL_AT_SHARE = 0.3
 RESTART_AFTER_S = 5.0  # longer than an election, shorter than the job
 EXECUTED_WITHIN_S = 120.0
@@ -53,7 +54,7 @@ MOCK_BROKER = "librdkafka's in-process broker"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What the demo proves; the order of the fields is the order of `--json`."""
+    """The results of the demo. `--json` prints the verdict's fields first, and then the others in this order."""
 
     files: int
     verdict: Verdict
@@ -73,9 +74,9 @@ class Report:
 
 
 class LeaderWatch:
-    """Adds up the time in which no living node says that it leads, to `VIEW_EVERY_S` plus one answer exactly.
+    """Measures the time without a leader, accurate to `VIEW_EVERY_S` plus one request.
 
-    `addresses` are the nodes that stay alive: a view of the killed node is never asked for.
+    `addresses` must list only the surviving nodes, so that the killed node is never queried.
     """
 
     def __init__(self, addresses: Sequence[str]) -> None:
@@ -86,11 +87,11 @@ class LeaderWatch:
         self._thread = threading.Thread(target=self._run, name="leader-watch", daemon=True)
 
     def start(self) -> None:
-        """Call right after the kill: the clock runs from the construction."""
+        """Start polling. Call it right after the kill; the time is counted from the creation of this object."""
         self._thread.start()
 
     def stop(self) -> float:
-        """Seconds without a leader; time that still runs is counted."""
+        """Stop polling and return the seconds without a leader, including a period that has not ended."""
         self._stopping.set()
         self._thread.join(10.0)
         self._client.close()
@@ -144,22 +145,22 @@ def demo(
 
 
 def standard_library() -> list[Path]:
-    """Every .py file of the running Python's standard library, without installed packages."""
+    """Return every .py file of the running Python's standard library, excluding installed packages."""
     root = Path(sysconfig.get_path("stdlib"))
     return sorted(p for p in root.rglob("*.py") if "site-packages" not in p.parts and p.is_file())
 
 
 def _run(place: Path, nodes: int, notes: Console) -> Report:
     from quorate.cluster.kafka.queries.span_reader import read_record_keys
-    from quorate.cluster.kafka.writing.producer import MockBroker  # here: the other commands need no Kafka
-    from quorate.cluster.local.demo_handlers import open_effects  # late: the node's process shares this command line
+    from quorate.cluster.kafka.writing.producer import MockBroker  # other commands do not need Kafka
+    from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
 
     database = place / "effects.sqlite"
     if database.exists():
         raise Unavailable(f"{database} is from an earlier demo: give an empty --directory")
     open_effects(database).close()
     files = standard_library()
-    with contextlib.ExitStack() as ended:  # whatever happens: nodes first, then the broker
+    with contextlib.ExitStack() as ended:  # always stops the nodes first, then the broker
         broker: DevBroker | MockBroker = DevBroker(place / "broker")
         ended.callback(lambda: broker.stop())
         try:
@@ -175,7 +176,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
             broker = MockBroker([*all_topics(PREFIX), owner_topic(PREFIX)])
             kafka = broker.start()
         for name in [each for each in os.environ if each.startswith(ENVIRONMENT)]:
-            del os.environ[name]  # said of another broker than the demo's own, which is open
+            del os.environ[name]  # these settings are for another broker; the demo's has no authentication
         notes.print(f"Starting {nodes} nodes ...")
         cluster = LocalCluster(place, nodes, HANDLERS, kafka=kafka, prefix=PREFIX)
         ended.callback(cluster.down)
@@ -212,8 +213,10 @@ def _work(
     database: Path,
     notes: Console,
 ) -> tuple[list[int], float]:
-    """Submits, kills, starts again, waits. Returns the keys and the seconds without a leader; at the deadline it gives
-    up waiting, so that the proof shows what is lost."""
+    """Submit the tasks, kill and restart the leader, and wait. Return the keys and the seconds without a leader.
+
+    At the deadline it returns without an error, so that the report shows what was lost.
+    """
     deadline = time.monotonic() + EXECUTED_WITHIN_S
     with Progress(
         TextColumn("{task.description:<38}"),
@@ -262,10 +265,10 @@ def _submit(client: Client, files: Sequence[Path], database: Path, progress: Pro
 def _follow(
     client: Client, keys: Sequence[int], progress: Progress, bar: TaskID, *, until: float, deadline: float
 ) -> bool:
-    """Shows how many are executed, until the share `until` (above 1: all) or the deadline; True when all are."""
+    """Show progress until the fraction `until` is executed or the deadline passes. Return whether all are executed."""
     while True:
         executed = 0
-        with contextlib.suppress(Unavailable):  # an election, or the node that was asked has just died
+        with contextlib.suppress(Unavailable):  # an election is in progress, or the queried node has just died
             statuses = client.statuses(keys)
             executed = sum(status.state in (TaskState.DONE, TaskState.DEAD) for status in statuses)
             progress.update(bar, completed=executed)
@@ -277,7 +280,7 @@ def _follow(
 
 
 def _leader(client: Client) -> str:
-    """The name of the node that leads. Raises `Unavailable` when none does for `LEADER_WITHIN_S`."""
+    """Return the leader's name. Raises `Unavailable` if there is none within `LEADER_WITHIN_S`."""
     deadline = time.monotonic() + LEADER_WITHIN_S
     while time.monotonic() < deadline:
         for view in client.nodes():
@@ -288,7 +291,7 @@ def _leader(client: Client) -> str:
 
 
 def _effects(database: Path) -> list[int]:
-    """The key of each row, read without the right to write."""
+    """Return the key of each recorded effect, opening the database read-only."""
     with contextlib.closing(sqlite3.connect(f"{database.as_uri()}?mode=ro", uri=True)) as connection:
         return [key for (key,) in connection.execute("SELECT key FROM effects")]
 

@@ -1,7 +1,7 @@
-"""Options of a command that derive from the fields of a settings class: name, type, default, help and environment variable (pure).
+"""Derives a command's options and environment variables from the fields of a settings class (pure).
 
-A field without `help` has no option. Tuples are given as comma-separated text, as in an environment variable. A field whose name
-ends in `_s` takes a duration.
+A field without `help` gets no option. Tuples are given as comma-separated text, as in an environment variable. A field
+whose name ends in `_s` takes a duration.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from quorate.cluster.cli.outcome import duration_option
 
 
 def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Of `command(settings, ..)` makes a command with an option for each field, beside its own further parameters."""
+    """Turn `command(settings, ...)` into a command with an option per field, followed by its own parameters."""
 
     def derive(command: Callable[..., None]) -> Callable[..., None]:
         hints = get_type_hints(settings)
@@ -31,7 +31,7 @@ def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[
             values = {one.name: _value(one, given.pop(one.name)) for one in shown}
             command(settings(**values), **given)
 
-        del derived.__wrapped__  # else typer would read its hints
+        del derived.__wrapped__  # otherwise Typer would read the wrapped function's type hints
         derived.__annotations__ = {}
         derived.__signature__ = Signature(  # type: ignore[attr-defined]
             [*_parameters(shown, hints), *(one.replace(kind=Parameter.KEYWORD_ONLY) for one in own)]

@@ -1,4 +1,4 @@
-"""`quorate doctor`: what is wrong with the cluster, and what to do."""
+"""`quorate doctor`: diagnoses problems in a cluster and suggests fixes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
 
 
 def say(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_output: bool) -> None:
-    """Raises `typer.Exit` if something is wrong."""
+    """Print the findings. Raises `typer.Exit` if any of them is an error."""
     is_well = not any(one.is_wrong for one in findings)
     if json_output:
         told = {"is_well": is_well, "findings": list(map(asdict, findings)), "machines": list(map(asdict, machines))}

@@ -1,5 +1,4 @@
-"""`quorate doubt list|show|resolve|overtaken`: keys of which nobody can say whether their effect happened, the operator's word on them, and
-keys whose effect may have happened twice."""
+"""`quorate doubt`: inspects and resolves tasks in doubt, and lists possible duplicate effects."""
 
 from __future__ import annotations
 
@@ -153,7 +152,7 @@ def list_overtaken(
 
 
 def _run(attempt: int, session: int, node: str) -> str:
-    """Whose session it was is known as long as it is open, or claims stand under it."""
+    """Describe a run. Its node is known only while its session is open or still has claims."""
     what = f"attempt {attempt}" if attempt else "first run"
     whose = f"session {session}" if session else "an unknown session"
     return f"{what} of {whose}" + (f" ({node})" if node else "")

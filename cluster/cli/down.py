@@ -1,4 +1,4 @@
-"""`quorate down`: ends a local cluster; its data stays, `quorate up` continues it."""
+"""`quorate down`: stops a local cluster, keeping its data for the next `quorate up`."""
 
 from __future__ import annotations
 

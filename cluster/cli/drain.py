@@ -1,4 +1,4 @@
-"""`quorate member drain`: a node takes no new work, and stays up and a member (an update of its machine, a replacement, a suspicion)."""
+"""`quorate member drain`: stops giving tasks to a node, which keeps running and remains a member."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def drain(
 
 
 def _await_empty(client: Client, node: str, timeout_s: float) -> str:
-    """As the node says itself; "": it does not answer at the addresses of the client."""
+    """Wait for the node to drain. Return the state that it reports, or "" if the client cannot reach it."""
     deadline = time.monotonic() + timeout_s
     while True:
         views = [view for view in client.nodes() if view.peer == node]

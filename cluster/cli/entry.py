@@ -1,4 +1,4 @@
-"""Where the command `quorate` begins: imports take half a second, and Ctrl-C may come meanwhile."""
+"""The entry point of the `quorate` command. It handles Ctrl-C during the imports, which take half a second."""
 
 from __future__ import annotations
 

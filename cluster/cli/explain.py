@@ -1,4 +1,4 @@
-"""`quorate explain KEY`: why a task has not run yet, or why it ran twice."""
+"""`quorate explain`: shows why a task has not run yet, or why it ran twice."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
 
 
 def _story(view: ExplainView) -> Iterator[tuple[int, str]]:
-    """From the submit on."""
+    """Yield the task's events with their times, oldest first."""
     if view.submitted_ms:
         yield view.submitted_ms, "accepted"
     for run in reversed(view.runs):

@@ -1,6 +1,7 @@
-"""The duties of process 1, which a container's command is: to reap what others left behind, and to pass signals on (shell).
+"""Reaps orphaned processes and forwards signals when the command is PID 1, as in a container (shell).
 
-The command itself goes on as a child: waiting for any process would take from its other parts the ends of theirs.
+The command itself continues in a child process. Otherwise, waiting for any process would consume the exit statuses that
+other parts of the node wait for.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ PASSED_ON = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signa
 
 
 def divide_duties() -> None:
-    """Returns in the process that is to do the work. Before anything starts a thread."""
+    """Fork if this is PID 1, and return only in the process that runs the command. Call it before starting threads."""
     if os.getpid() != 1:
         return
     command: int = 0

@@ -1,6 +1,4 @@
-"""`quorate handlers`: where handlers come from on each node, in which versions; loaded anew, disabled and enabled while it runs. And what
-waits for handlers that no node has, to be renamed or purged.
-"""
+"""`quorate handlers`: lists, reloads, disables and renames handlers, and shows tasks whose handler is missing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names of handlers, for people who type them: completed by the shell, and the nearest one where there is none of that name."""
+"""Completes handler names in the shell, and suggests the closest name for an unknown handler."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.cluster.values.refusals import no_handler
 
 
 def complete_handler(context: typer.Context, incomplete: str) -> list[str]:
-    """Of the cluster that the command line names, or $QUORATE_API; none where no node answers."""
+    """Return the matching handlers of the cluster on the command line or in $QUORATE_API; none if it is unreachable."""
     api, directory = context.params.get("api"), context.params.get("directory")
     try:
         with client_for(api, None if directory is None else Path(directory)) as client:
@@ -34,7 +34,7 @@ HandlerOption = Annotated[
 
 
 def warn_if_unknown(client: Client, name: str) -> None:
-    """It may come later, or be gone; but a typing error should not pass in silence."""
+    """Warn about a possible typo. An unknown handler is not an error, as it may be deployed later or be removed."""
     known = _known(client)
     if name not in known:
         echo(no_handler(name, known, "now"), err=True)

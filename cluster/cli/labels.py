@@ -1,4 +1,4 @@
-"""`quorate labels`: the lane that was learnt for each handler and kind, by whom and from what."""
+"""`quorate labels`: shows the lane learned for each handler and kind, and the measurements behind it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate lanes`: what waits and runs in each lane of each node, and with --why what was decided lately, and by which numbers."""
+"""`quorate lanes`: shows the queued and running tasks per lane and node, and recent scheduling decisions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate ledger`: copies of what the cluster has agreed on, and the way back when a majority of its disks is lost."""
+"""`quorate ledger`: backs up and inspects a ledger, and restores it after a quorum of disks is lost."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def restore(
             _tell_tasks(uncompleted_tasks(access, prefix, found.is_executed))
         if not is_sure:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
-        for value in OF_ONE_LIFE:  # so the node takes the topics over, and its keys begin above all that stand there
+        for value in OF_ONE_LIFE:  # makes the node take over the topics and start its keys above those in Kafka
             found.unbind(value)
         try:
             moved = found.begin_anew(target, listen)

@@ -1,4 +1,4 @@
-"""`quorate limit`, `pause`, `resume`, `purge`: what operators change while it runs, on all nodes; who and when is recorded."""
+"""`quorate limit`, `pause`, `resume` and `purge`: cluster-wide runtime controls, recorded with author and time."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def purge(
 
 
 def _limit_value(subject: str, text: str) -> int:
-    """Raises `Refused`."""
+    """Parse the value of a limit. Raises `Refused`."""
     try:
         number = round(parse_duration(text, subject)) if subject == "max-backlog-s" else int(text)
         if abs(number) < 2**63:

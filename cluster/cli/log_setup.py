@@ -1,4 +1,4 @@
-"""The log of a command that runs for long: on stderr, in one of the two forms."""
+"""Sets up logging to stderr, as text or JSON, for long-running commands."""
 
 from __future__ import annotations
 

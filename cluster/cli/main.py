@@ -1,4 +1,4 @@
-"""`quorate`: collects the commands. Also runs as `python -m quorate.cluster.cli.main`."""
+"""Defines the Typer application of `quorate`. Also runs as `python -m quorate.cluster.cli.main`."""
 
 from __future__ import annotations
 

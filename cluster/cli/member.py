@@ -1,4 +1,4 @@
-"""`quorate member`: who belongs to the Raft group, and changes of it, one node at a time."""
+"""`quorate member`: lists the members of the Raft group and changes them, one node at a time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.cluster.cli.roll import roll
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
-TIMEOUT_S = 30.0  # a node that joins is fed the whole ledger first
+TIMEOUT_S = 30.0  # a joining node first receives the whole ledger
 NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")]
 
 member = typer.Typer(no_args_is_help=True, help="Add, remove, drain and restart the cluster's nodes.")

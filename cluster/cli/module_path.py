@@ -1,4 +1,4 @@
-"""Where commands that run handlers look for their modules (shell)."""
+"""Sets the import path of the commands that run handlers (shell)."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import sys
 
 
 def look_here_too() -> None:
-    """Also in the working directory, as `python -m` does for any program; but last, so that nothing in it takes the place of a library.
+    """Add the working directory to the import path, last so that it cannot shadow a library.
 
-    Commands that run no handlers must not call this: they may be started anywhere, also among foreign files."""
+    Commands that run no handlers must not call this, because they may be started in a directory with untrusted files.
+    """
     if not sys.flags.safe_path:  # python -P
         sys.path.append(os.getcwd())

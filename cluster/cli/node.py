@@ -1,4 +1,4 @@
-"""`quorate node`: one member of the cluster, in the foreground, until SIGTERM or SIGINT."""
+"""`quorate node`: runs one node in the foreground until SIGTERM or SIGINT."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ if TYPE_CHECKING:
 
 
 class _StoppedEarly(BaseException):
-    """A signal came while the node was starting, which may wait long for Kafka or for what handlers import."""
+    """A signal arrived during startup, which can block for a long time on Kafka or on importing handlers."""
 
 
-LOOK_S = 0.2  # how soon a failed node is noticed; a signal is noticed at once
-STOPS_S = 60.0  # beyond the grace: four times what orchestrators are to allow
-LEAVES_S = 5.0  # for what Python does at its end, once all is closed
-# By default every 700 objects: an eighth of what a task costs, and nothing of a task is a cycle
+LOOK_S = 0.2  # polling interval for a failed node; signals are noticed immediately
+STOPS_S = 60.0  # added to the grace period: four times the margin recommended for orchestrators
+LEAVES_S = 5.0  # time for interpreter shutdown after everything is closed
+# The default threshold of 700 objects accounts for an eighth of a task's cost, although tasks create no cycles.
 GC_THRESHOLD = (50_000, 20, 50)
 
 
 def _read_config(context: typer.Context, path: Path | None) -> Path | None:
-    """Makes the file's values the defaults, so that flags and the environment win."""
+    """Use the file's values as defaults, so that flags and environment variables override them."""
     if path is not None:
         with one_sentence():
             known = {one.name: one for one in context.command.params if one.name not in ("config", "json_output")}
@@ -135,7 +135,7 @@ def _run(settings: NodeSettings, *, json_output: bool) -> None:
 def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.Event, *, json_output: bool) -> None:
     from quorate.cluster.node.core_affinity import CoreAffinity
 
-    # Here: the other commands start faster without Kafka's and Raft's libraries
+    # Imported late so that other commands start faster without the Kafka and Raft libraries.
     from quorate.cluster.node.node import Node
     from quorate.cluster.server.api_server import ApiServer
     from quorate.cluster.server.guard import Guard
@@ -168,7 +168,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         is_started.set()
         server.start()
         gc.collect()
-        gc.freeze()  # what the imports left would cost 20 ms at each full collection, in the middle of heartbeats
+        gc.freeze()  # scanning the imported objects would delay heartbeats by 20 ms in every full collection
         gc.set_threshold(*GC_THRESHOLD)
         ready = {"name": settings.name, "pid": os.getpid(), "peer": settings.listen, "api": settings.api}
         if json_output:
@@ -184,8 +184,8 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         raise ending(str(error), EXIT_FAILED) from None
     except QuorateError:
         raise
-    except Exception as error:  # a handler module, the broker, the disk: said in one sentence, traced in the log
-        if stop.is_set() and not is_started.is_set():  # C code may answer to `_StoppedEarly` with an error of its own
+    except Exception as error:  # from a handler module, the broker or the disk; the traceback goes to the log
+        if stop.is_set() and not is_started.is_set():  # C code may replace `_StoppedEarly` with another error
             raise _StoppedEarly from None
         logging.getLogger(__name__).debug("node_did_not_start", exc_info=True)
         raise ending(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
@@ -197,14 +197,17 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
                 web.stop()
             _leave_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
     if running.failed.is_set():
-        why = str(running.failure) or type(running.failure).__name__  # a MemoryError says nothing
+        why = str(running.failure) or type(running.failure).__name__  # a MemoryError has no message
         raise ending(f"node {settings.name} failed: {why}", EXIT_FAILED)
 
 
 @contextmanager
 def _surely_ended(*, within_s: float) -> Iterator[None]:
-    """Around a stop, which needs memory and threads. Without them it fails or hangs, and no supervisor replaces a process that stays. The
-    kernel's timer needs neither."""
+    """Terminate the process if the enclosed shutdown fails or takes longer than `within_s`.
+
+    A graceful shutdown needs memory and threads, and can hang without them. A supervisor would never replace such a
+    process. The kernel's timer needs neither.
+    """
     signal.setitimer(signal.ITIMER_REAL, within_s)
     try:
         yield
@@ -218,14 +221,14 @@ def _surely_ended(*, within_s: float) -> Iterator[None]:
 
 
 def _leave_soon(code: int) -> None:
-    """Python waits for threads that serve calls, however long they take. All that this node has is closed by now."""
+    """Force an exit soon. The node is closed, but Python would wait indefinitely for threads that serve API calls."""
     leaving = threading.Timer(LEAVES_S, os._exit, [code])
     leaving.daemon = True
     leaving.start()
 
 
 def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServer:
-    """Its libraries are loaded for those who want it."""
+    """Create the web server, importing its libraries only when it is enabled."""
     from quorate.cluster.web.app import WebApp
     from quorate.cluster.web.page_access import PageAccess
     from quorate.cluster.web.web_server import WebServer

@@ -1,4 +1,4 @@
-"""`quorate nodes`: state, leader, round trips and lanes, as each living node sees them."""
+"""`quorate nodes`: shows the state, leader, round-trip times and lanes that each reachable node reports."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def nodes(
 
 
 def round_trips(views: Sequence[NodeView]) -> dict[str, dict[str, float | None]]:
-    """From each node that answered to each other one, in ms; None: it has no link to it."""
+    """Return each responding node's round-trip times to its peers in ms, or None where there is no measurement."""
     return {
         view.name: {peer.name: peer.round_trip_ms if peer.connected else None for peer in view.peers} for view in views
     }

@@ -1,4 +1,4 @@
-"""`quorate outbox run|list|retry|discard|sql`: submits what applications committed to their outbox, and shows what the cluster refused."""
+"""`quorate outbox`: runs the outbox relay, and manages the tasks that the cluster refused."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def sql(table: TableOption = TABLE) -> None:
 
 
 def _chosen(of: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:
-    """Raises `Refused` when some are not there: a wrong ID must not pass for done."""
+    """Return the selected IDs. Raises `Refused` for an unknown ID, so that a typo is not reported as a success."""
     if not ids and not all_of_them:
         raise Refused("no tasks selected: give IDs from `quorate outbox list`, or --all")
     refused = [one.id for one in of.refused(connection)]
@@ -136,6 +136,6 @@ def _connected(database: str, table: str) -> Generator[Any, None, None]:
         with closing(connect()) as connection:
             yield connection
     except Exception as error:
-        if not any(each.__name__ == "Error" for each in type(error).__mro__):  # the root of a driver's errors (PEP 249)
+        if not any(each.__name__ == "Error" for each in type(error).__mro__):  # base class of driver errors (PEP 249)
             raise
         raise Unavailable(f"database error: {what_failed(error, table)}") from None

@@ -1,6 +1,7 @@
-"""How a command ends and how it speaks: one sentence on stderr, one exit code per reaction.
+"""Options, formatting and error reporting that the commands share.
 
-1: it ran and failed (a dead task, a failed node). 2: the request is wrong. 3: not now, try again later.
+An error prints one line to stderr. The exit status is 1 if the operation failed (a dead task, a failed node), 2 if the
+request is invalid, and 3 if it should be retried later.
 """
 
 from __future__ import annotations
@@ -62,9 +63,7 @@ YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmat
 
 @contextmanager
 def one_sentence() -> Generator[None, None, None]:
-    """Ends the command with our errors' text and exit code; what is not ours keeps its traceback: it is a
-    bug.
-    """
+    """Turn Quorate's errors into a one-line message and an exit status. Others are bugs and keep their traceback."""
     try:
         yield
     except (Exhausted, Unavailable, WaitTimeout) as error:
@@ -78,14 +77,14 @@ def one_sentence() -> Generator[None, None, None]:
 
 
 def ending(sentence: str, code: int) -> typer.Exit:
-    """To be raised: says the sentence on stderr first."""
-    first_line = next(iter(sentence.strip().splitlines()), "")  # a dead task's error goes on with its traceback
+    """Print the first line of `sentence` to stderr, and return the exception for the caller to raise."""
+    first_line = next(iter(sentence.strip().splitlines()), "")  # a dead task's error includes its traceback
     echo(f"quorate: {first_line}", err=True)
     return typer.Exit(code)
 
 
 def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEYS_BLOCK) -> Client:
-    """--api, else --dir, else $QUORATE_API. Raises `SettingsError` when there is none."""
+    """Return a client for --api or --dir, or else $QUORATE_API. Raises `SettingsError` if no cluster is given."""
     if api and directory:
         raise SettingsError("--api and --dir were both given: use one")
     addresses = api or (api_addresses(directory) if directory else os.environ.get("QUORATE_API", ""))
@@ -95,7 +94,7 @@ def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEY
 
 
 def seconds(value_s: float) -> str:
-    """For people: 0.4 ms, 12 s, 3.5 h."""
+    """Format a duration with a suitable unit, such as "12 s" or "3.5 h"."""
     if value_s <= 0:
         return "0"
     for unit, size_s in (("d", 86_400.0), ("h", 3600.0), ("min", 60.0), ("s", 1.0), ("ms", 1e-3)):
@@ -105,5 +104,5 @@ def seconds(value_s: float) -> str:
 
 
 def moment(at_ms: int) -> str:
-    """Local time of a wall clock in milliseconds."""
+    """Format a Unix time in milliseconds as local time."""
     return f"{datetime.fromtimestamp(at_ms / 1000):%Y-%m-%d %H:%M:%S}"

@@ -1,4 +1,4 @@
-"""`quorate output KEY`: the last part of what a task printed and logged."""
+"""`quorate output`: shows the end of what a task printed and logged."""
 
 from __future__ import annotations
 

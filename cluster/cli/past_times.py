@@ -1,4 +1,4 @@
-"""Times in the past, as people give them in options."""
+"""Parses options that name a time in the past."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.cluster.values.errors import Refused
 
 
 def past_ms(option: str, text: str) -> int:
-    """Wall clock of "2h" (ago) or "2026-01-31T12:00"; 0 for "". Raises `Refused`."""
+    """Convert "2h" (ago) or "2026-01-31T12:00" to Unix milliseconds, and "" to 0. Raises `Refused`."""
     if not text:
         return 0
     if (ago_s := duration_with_units(text)) is not None:  # a bare number could be a year or a Unix time

@@ -1,4 +1,4 @@
-"""`quorate member promote`: nodes that work without a vote get one."""
+"""`quorate member promote`: turns non-voting nodes into voters."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.votes import refuse_promotion
 from quorate.cluster.values.errors import Refused
 
-CHANGE_S = 30.0  # of each vote
+CHANGE_S = 30.0  # per membership change
 
 
 @asks

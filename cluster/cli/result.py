@@ -1,4 +1,4 @@
-"""`quorate result KEY`: what the handler returned."""
+"""`quorate result`: prints a task's return value."""
 
 from __future__ import annotations
 

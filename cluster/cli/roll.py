@@ -1,4 +1,4 @@
-"""`quorate member roll`: every node starts again, one after another, while the cluster works."""
+"""`quorate member roll`: restarts the nodes one at a time while the cluster keeps working."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from quorate.cluster.values.errors import Refused, SettingsError, Unavailable
 from quorate.cluster.values.views import NodeView
 
 LOOK_S = 0.2
-AHEAD_S = 10.0  # for all nodes to be well before the first one is touched
+AHEAD_S = 10.0  # time for all nodes to be ready before the first restart
 NODE_S = 900.0
 
 
@@ -61,14 +61,14 @@ def roll(
 
 
 class Rolling:
-    """`restart(node)`: ends its process and sees to it that it starts again; it need not wait for that."""
+    """A rolling restart. `restart(node)` must make the node stop and start again, but need not wait for that."""
 
     def __init__(self, client: Client, restart: Callable[[NodeView], None], node_s: float) -> None:
         self._client, self._restart, self._node_s = client, restart, node_s
         self._lives = {node.peer: node.session for node in self._await_well(AHEAD_S)}
 
     def next(self) -> NodeView | None:
-        """Of those that still live their first life; the leader last, for each change of it costs the others a moment."""
+        """Return the next node to restart, or None. The leader is last, because each election pauses the cluster."""
         left = [node for node in self._await_well(self._node_s) if node.session == self._lives.get(node.peer)]
         return min(left, key=lambda node: (node.is_leader, node.name), default=None)
 

@@ -1,4 +1,4 @@
-"""`quorate schedule`: tasks that come again, by cron expression, interval, or once."""
+"""`quorate schedule`: manages cron, interval and one-time schedules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate status KEY ..`: where tasks are; without a key: how the cluster is."""
+"""`quorate status`: shows the state of tasks, or the health of the cluster."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def describe(one: TaskStatus) -> dict[str, object]:
 
 
 def _line(one: TaskStatus) -> str:
-    """What there is to say beyond the state."""
+    """Return the details to print after a task's state."""
     whose = f"session {one.session}" + (f" on {one.node}" if one.node else "")
     match one.state:
         case TaskState.RUNNING:

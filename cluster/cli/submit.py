@@ -1,8 +1,8 @@
-"""`quorate submit`: one task from the command line, or a file of them with a progress bar.
+"""`quorate submit`: submits one task from the command line, or a file of tasks.
 
-Each line of the file is {"handler": "name", "args": [..] or {..}}, and, where wanted, "kind", "priority", "unique", "unique_for_s",
-"guarantee", "delay_s", "at", "when_due" and "expires_s", as `Client.submit` takes them; the handler may be left out when NAME is given. The
-file is checked as a whole before anything is sent, see task_file.py for how an interrupted run is resumed.
+Each record of the file is {"handler": "name", "args": [...] or {...}}, optionally with options of `Client.submit` such
+as "priority", "unique" or "delay_s". The handler may be omitted if NAME is given. The whole file is validated before
+anything is sent. `task_file.py` lists the fields and explains how an interrupted submit is resumed.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A file of tasks that can be submitted in several sittings, and still each task once.
+"""Submits a file of tasks so that an interrupted submit can be resumed without creating duplicates.
 
-Beside `tasks.jsonl` a journal `tasks.jsonl.quorate` is kept: a head with the file's digest, then per
-batch a "drawn" record with its keys, synced to disk before the batch is sent, and an "acknowledged"
-record after. An interrupted batch is sent again under the same keys, and the same key is the same task. A line
-whose `unique` value had a task already has that one's key, which stands in the "acknowledged" record.
+A journal, `tasks.jsonl.quorate`, is kept next to `tasks.jsonl`. It starts with the file's digest. Each batch adds a
+"drawn" record with its keys, which is synced before the batch is sent, and an "acknowledged" record afterward. An
+interrupted batch is sent again with the same keys, so it creates the same tasks. If a line's `unique` value was already
+taken, the "acknowledged" record holds the key of the existing task.
 """
 
 from __future__ import annotations
@@ -27,18 +27,21 @@ from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.text_files import UnreadableFile, decode_text, read_file
 
-BATCH_TASKS = 500  # about a tenth of a second each: a lively bar and few trips through Raft
+BATCH_TASKS = 500  # about 0.1 s per batch: frequent progress updates, but few Raft round trips
 NOT_NOW = ("unavailable", "resource-exhausted")
 TEXTS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, str))
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
 FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at")
-LINES_TOLD_MAX = 1000  # of each sort, in the report; the journal has them all
+LINES_TOLD_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
 
 
 @dataclass(slots=True, kw_only=True)
 class Totals:
-    """`resumed`: earlier runs brought them to the broker. `bound`: lines whose unique value had a task already. `refused` holds (line
-    number, sentence), `bound_lines` (line number, key of that task): the first so many."""
+    """The counts for the final report.
+
+    `resumed` counts the tasks that earlier runs submitted, and `bound` the lines whose unique value was taken.
+    `bound_lines` holds (line, existing key) and `refused` holds (line, error), each limited to `LINES_TOLD_MAX`.
+    """
 
     submitted: int = 0
     resumed: int = 0
@@ -49,8 +52,10 @@ class Totals:
 
 
 def submitted_keys(path: Path) -> list[int]:
-    """All keys drawn for the tasks of this file, in order. Some may stand for nothing: of lines that were refused, or whose unique value
-    had a task. Raises `SettingsError`."""
+    """Return all keys that were reserved for this file, in order. Raises `SettingsError`.
+
+    The keys of refused lines, and of lines whose unique value was taken, belong to no task.
+    """
     state_path = _state_path(path)
     try:
         lines = state_path.read_text(encoding="utf-8").split("\n")[:-1]
@@ -69,7 +74,7 @@ def _state_path(path: Path) -> Path:
 
 
 class TaskFile:
-    """Reads and checks the whole file at once. Raises `Refused` naming the first wrong line, `SettingsError`."""
+    """A file of tasks, validated on creation. Raises `Refused` for the first invalid line, or `SettingsError`."""
 
     def __init__(self, path: Path, *, default_handler: str | None = None) -> None:
         self.state_path = _state_path(path)
@@ -91,7 +96,7 @@ class TaskFile:
 
     @property
     def acknowledged(self) -> int:
-        """Tasks that earlier runs brought to the broker."""
+        """The number of tasks in the batches that earlier runs completed."""
         return sum(len(self._drawn[start]) for start in self._acknowledged)
 
     def __enter__(self) -> TaskFile:
@@ -108,7 +113,7 @@ class TaskFile:
             self._journal.close()
 
     def submit_rest(self, client: Client) -> Iterator[int]:
-        """Yields the number of tasks after each batch. Raises `Unavailable`, `Exhausted`; run it again to continue."""
+        """Submit the remaining batches and yield their sizes. Can be resumed after `Unavailable` or `Exhausted`."""
         self.totals.resumed = self.acknowledged - len(self._refused)
         self._note_refused(self._refused)
         for start in range(0, self.count, BATCH_TASKS):
@@ -126,8 +131,7 @@ class TaskFile:
             yield len(batch)
 
     def _count(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
-        """-> "bound": lines whose unique value had a task already, and its key; "refused": lines, and why. Raises when some were not taken
-        now."""
+        """Add a batch to the totals, and return its duplicate and refused lines. Raises on a temporary refusal."""
         for number, answer in answered:
             if answer.code in NOT_NOW:
                 again = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
@@ -174,7 +178,7 @@ class TaskFile:
         if not self.state_path.exists():
             return
         lines = self.state_path.read_text(encoding="utf-8").split("\n")
-        torn = lines.pop()  # empty, or a record that a crash cut off: its batch was not sent yet
+        torn = lines.pop()  # empty, or a record truncated by a crash, whose batch will be sent again
         try:
             records: list[dict[str, Any]] = [json.loads(line) for line in lines]
             if not records or records[0]["digest"] != self._digest:

@@ -1,4 +1,4 @@
-"""`quorate tasks`: what ran in the last days, the newest first, by page."""
+"""`quorate tasks`: lists recently finished runs, newest first."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def runs_table(runs: list[RunView]) -> Table:
 
 
 def _newest(client: Client, chosen: TaskFilter, after: str, limit: int) -> tuple[list[RunView], HistoryPage]:
-    """And the last page; what was left out is that of all."""
+    """Return the newest `limit` runs and the last page, whose `left_out` is the sum over all pages."""
     found: list[RunView] = []
     left_out = 0
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:

@@ -1,4 +1,4 @@
-"""`quorate top`: what the cluster does now, on the whole screen, until you leave it."""
+"""`quorate top`: shows a live, full-screen view of the cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import RunView, TaskFilter
 
 RUNS_MAX = 100
-LINES_OF_REST = 5  # titles, and a last one that stays free
+LINES_OF_REST = 5  # the headings and one blank line at the bottom
 MEBIBYTE = 1 << 20
 
 
@@ -64,7 +64,7 @@ def top(
 
 
 def _look(client: Client, failures: bool) -> Look:
-    """Raises `Unavailable` when no node answers."""
+    """Take a snapshot of the cluster. Raises `Unavailable` if no node answers."""
     nodes = client.nodes()
     if not nodes:
         raise Unavailable(NO_NODE)
@@ -72,7 +72,7 @@ def _look(client: Client, failures: bool) -> Look:
     for state in ("failed", "dead") if failures else ("",):
         try:
             runs += next(client.history(TaskFilter(state=state), limit=RUNS_MAX)).runs
-        except (Unavailable, Refused):  # the rest is worth showing
+        except (Unavailable, Refused):  # the other tables are useful without the history
             continue
     runs.sort(key=lambda run: run.ended_ms, reverse=True)
     return Look(at_s=time.monotonic(), nodes=nodes, lanes=client.lanes(), runs=runs)
@@ -129,7 +129,7 @@ def _no_key(timeout_s: float) -> str:
 
 @contextmanager
 def _keys() -> Iterator[Callable[[float], str]]:
-    """Waits for a key at most so long; "" if none came. Where the input is no terminal, only the time passes."""
+    """Yield a function that waits for a key press and returns it, or "" on timeout. Without a terminal it sleeps."""
     try:
         import termios
         import tty

@@ -1,4 +1,4 @@
-"""`quorate topics`: what each topic of a cluster has and what it lacks, as a table or as commands for whoever administers Kafka."""
+"""`quorate topics`: checks the cluster's Kafka topics, and prints a table or the commands that correct them."""
 
 from __future__ import annotations
 
@@ -30,10 +30,8 @@ def topics(
     json_output: JsonOption = False,
 ) -> None:
     """Check that the cluster's Kafka topics exist and are configured correctly. Changes nothing."""
-    from quorate.cluster.kafka.topics.topic_survey import (  # the other commands start faster without Kafka
-        commands,
-        survey,
-    )
+    # Imported late so that other commands start faster without Kafka.
+    from quorate.cluster.kafka.topics.topic_survey import commands, survey
 
     with one_sentence():
         access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))

@@ -1,4 +1,4 @@
-"""`quorate unique free VALUE`: a value of `unique=` whose task has ended can be submitted again."""
+"""`quorate unique free`: releases the unique value of a finished task, so that it can be submitted again."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ unique = typer.Typer(
 
 @unique.callback()
 def _group() -> None:
-    """Without it typer takes a single command for the whole group."""
+    """Keep `free` a subcommand. Without a callback, Typer collapses a group that has only one command."""
 
 
 @unique.command()

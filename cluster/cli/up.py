@@ -1,4 +1,4 @@
-"""`quorate up`: a local cluster with its broker in the background, for trying things out and for tests."""
+"""`quorate up`: starts a local cluster and its broker in the background, for development and tests."""
 
 from __future__ import annotations
 
@@ -63,11 +63,11 @@ def up(
     """
     with one_sentence():
         modules = tuple(part.strip() for part in handlers.split(",") if part.strip())
-        if kafka or kafka_config:  # wrong properties are said here, and not by each node
+        if kafka or kafka_config:  # report invalid properties once here, instead of in every node
             from quorate.cluster.kafka.access.access_check import connect
 
             access = kafka_access(kafka or "", kafka_config, properties_of_environment(os.environ))
-            connect(access, KAFKA_S)  # nodes would wait for it
+            connect(access, KAFKA_S)  # fail early, because nodes would keep waiting for Kafka
             kafka = access.addresses
         cluster = LocalCluster(
             directory,

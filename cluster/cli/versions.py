@@ -1,4 +1,4 @@
-"""Which versions of what work together here, for a report."""
+"""Reports the versions of Quorate and its main dependencies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate wait KEY ..`: returns when the tasks are executed."""
+"""`quorate wait`: waits for tasks to finish."""
 
 from __future__ import annotations
 

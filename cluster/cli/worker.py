@@ -1,4 +1,4 @@
-"""`quorate worker`: runs Python handlers for a node from anywhere, in the foreground, until SIGTERM or SIGINT."""
+"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.task import LogForm
 
 GRACE_S = 10.0
-LOOK_S = 0.2  # how soon a refusal is noticed; a signal is noticed at once
+LOOK_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
 
 
 def worker(
@@ -77,7 +77,7 @@ def worker(
     log: LogOption = LogForm.TEXT,
 ) -> None:
     """Run a remote worker that executes Python handlers for a node, until SIGTERM or Ctrl-C."""
-    from quorate.executor.rpc import Access, RemoteWorker, read_token  # here: the other commands start faster without
+    from quorate.executor.rpc import Access, RemoteWorker, read_token  # other commands start faster without it
 
     look_here_too()
     log_to_stderr(log)
