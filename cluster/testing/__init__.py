@@ -1,1 +1,1 @@
-"""A cluster in the memory of a test: what an application submits is answered, kept and run in its own process."""
+"""An in-memory cluster that stores and runs an application's tasks in the process of its tests."""

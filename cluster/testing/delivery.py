@@ -1,8 +1,8 @@
 """Drives the node's lifecycle core, `TaskLife`, for one record of an in-memory cluster (pure).
 
-The core decides everything: claims, checks, retries, dead-lettering and doubt. This module only answers its instructions, immediately and
-from a real ledger. The core's timers (a check's settling time, and the pauses between checks that cannot tell) run on a private clock that
-jumps ahead, so a test never waits for them.
+The core decides everything: claims, checks, retries, dead-lettering and doubt. This module only answers its
+instructions, immediately and from a real ledger. The core's timers (a check's settling time, and the pauses between
+checks that cannot tell) run on a private clock that jumps ahead, so a test never waits for them.
 """
 
 from __future__ import annotations

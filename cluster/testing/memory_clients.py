@@ -26,14 +26,14 @@ from quorate.cluster.values.task import TaskCounts
 
 
 class Keyed(Protocol):
-    """A handle, or one of `submitted`."""
+    """A task handle, or an item of `submitted`."""
 
     @property
     def key(self) -> int: ...
 
 
 class _InMemory:
-    """What both clients have. `cluster`: give it to another client, and both see the same tasks."""
+    """The features that both in-memory clients share. Clients with the same `cluster` see the same tasks."""
 
     cluster: MemoryTransports
 

@@ -1,4 +1,4 @@
-"""The clock of a cluster in memory: that of this machine, and what the test has added (shell)."""
+"""The clock of an in-memory cluster: the system clock plus an offset that the test controls (shell)."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from datetime import datetime
 
 
 class MemoryClock:
-    """`now`: what it shows at first; it goes on from there."""
+    """A clock that starts at `now`, by default the current time, and keeps running."""
 
     def __init__(self, now: datetime | None = None) -> None:
         self._ahead_s = 0.0 if now is None else now.timestamp() - time.time()
 
     def wall_ms(self) -> int:
-        """Rounded up, so that what is due in five seconds is due when the clock was moved by five."""
+        """Return the time, rounded up so that a task due in five seconds is due after advancing by five."""
         return math.ceil((time.time() + self._ahead_s) * 1000)
 
     def monotonic(self) -> float:
         return time.monotonic() + self._ahead_s
 
     def move_to(self, moment_ms: int) -> None:
-        """Never back."""
+        """Move the clock forward to `moment_ms`. It never moves backward."""
         self._ahead_s += max(0, moment_ms - self.wall_ms()) / 1000

@@ -1,7 +1,7 @@
-"""What a cluster in memory answers to applications (pure): the functions of `node/answers.py` that concern tasks and schedules.
+"""Implements the task and schedule functions of `node/answers.py` for an in-memory cluster (pure).
 
-So the server's own code turns calls into these, and a client cannot tell the difference. What is said of nodes, lanes and limits has no
-meaning in one process and is refused.
+The real server code calls them, so clients behave as with a real cluster. Calls that manage nodes, lanes and limits
+have no meaning in one process and are refused.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class SubmittedTask:
 
 
 class MemoryCluster:
-    """`now_ms`: the wall clock, rounded up. One thread at a time."""
+    """An in-memory cluster. Not thread-safe. `now_ms` returns the wall clock, rounded up."""
 
     def __init__(self, handlers: Mapping[str, Handler], *, now_ms: Callable[[], int], first_key: int = 1) -> None:
         table = SchedulesTable()
@@ -82,11 +82,11 @@ class MemoryCluster:
 
     @property
     def submitted(self) -> list[SubmittedTask]:
-        """All that was ever taken, in that order."""
+        """All accepted tasks, oldest first."""
         return list(self._told.values())
 
     def next_ms(self) -> int | None:
-        """When something is to be done next."""
+        """Return when the next task or firing is due, or None."""
         return min((one for one in (self.tasks.next_ms(), self.recurring.next_ms()) if one is not None), default=None)
 
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
@@ -102,7 +102,7 @@ class MemoryCluster:
         return self.tasks.count(keys)
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
-        """Those still open: who waits has run before what could be run."""
+        """Return the unfinished keys without waiting. The transport has already run all tasks that it could."""
         return [key for key in keys if self._ledger.outcome(key) is None]
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
@@ -120,7 +120,7 @@ class MemoryCluster:
         return self._dead.settle(verb, chosen, who=who, tasks=self.tasks)
 
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
-        """All of it is one record."""
+        """Search the history, which is treated as a single record."""
         refuse_filter(chosen)
         place, runs = parse_cursor(cursor), self.tasks.runs
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
@@ -163,10 +163,10 @@ class MemoryCluster:
         return self.recurring.page(names, after=after, coming=coming)
 
     def output(self, key: int) -> None:
-        """What handlers print goes to the output of the test."""
+        """Return nothing, because handlers print directly to the test's output."""
 
     def view(self) -> NodeView:
-        """For programs that look whether somebody is there."""
+        """Describe one healthy node, for applications that check whether the cluster is reachable."""
         return NodeView(
             name=NODE,
             peer=NODE,

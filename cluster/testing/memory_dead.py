@@ -1,4 +1,4 @@
-"""Dead tasks of a cluster in memory: the dead topic is a list here, searched and settled as on a node (pure)."""
+"""The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node (pure)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.consensus import SingleLedger
 
 
 class MemoryDead:
-    """All of it is one page."""
+    """A dead-letter queue that returns all results in one page."""
 
     def __init__(self, ledger: SingleLedger, *, now_ms: Callable[[], int]) -> None:
         self._ledger, self._now_ms = ledger, now_ms
@@ -28,7 +28,7 @@ class MemoryDead:
         return DeadPage(tasks=tuple(views), cursor="", looked=len(self._records), total=len(self._records))
 
     def settle(self, verb: str, chosen: DeadFilter, *, who: str, tasks: MemoryTasks) -> SettledPage:
-        """Those to be retried are new `tasks`."""
+        """Retry or discard the chosen dead tasks. Each retry is stored in `tasks` under a new key."""
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         looked = len(self._records)

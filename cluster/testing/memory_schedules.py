@@ -1,4 +1,4 @@
-"""Schedules of a cluster in memory: the replicated table and the decisions of its leader, without a log between them (pure)."""
+"""The schedules of an in-memory cluster: the ledger's table and the leader's decisions, without replication (pure)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import CommandRefused, SingleLedger
 from quorate.executor.payload import CallShape
 
-AT_ONCE = 500  # schedules decided on in one turn
+AT_ONCE = 500  # schedules per iteration
 
 
 class MemorySchedules:
-    """`ledger` hosts the `table`. `check`: refuses tasks that nobody would take. `submit`: of the task of a firing."""
+    """Fires the schedules in `table`, which `ledger` hosts. `check` validates a task, and `submit` stores it."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class MemorySchedules:
         return self._agenda.next_ms()
 
     def fire(self) -> None:
-        """What is due, and firings whose turn has come because the last run is over."""
+        """Submit the firings that are due, and the queued firings whose previous run has finished."""
         due: list[Entry] | None = None
         while due is None or due:
             self._agenda.follow(self._table.states())
@@ -65,7 +65,7 @@ class MemorySchedules:
             due = [entry for entry in self._agenda.due(self._now_ms(), AT_ONCE) if self._decide(entry)]
 
     def _decide(self, entry: Entry) -> bool:
-        """Whether there was something to decide."""
+        """Fire or skip a schedule's due times. Return False if there was nothing to decide."""
         state = entry.state
         decision = decide(state, entry.times, self._now_ms(), self._is_executed)
         if decision is None:

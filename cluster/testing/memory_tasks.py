@@ -1,7 +1,7 @@
 """The tasks of an in-memory cluster: a queue in place of Kafka, and the node's own cores for every decision (pure).
 
-Submits are validated, and records are encoded and read, by the functions that a node uses. `delivery.py` runs each record through the
-node's lifecycle core. There are no lanes, limits or node failures.
+Submits are validated, and records are encoded and read, by the functions that a node uses. `delivery.py` runs each
+record through the node's lifecycle core. There are no lanes, limits or node failures.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ class StoredTask:
 
 
 class MemoryTasks:
-    """Not thread-safe. `now_ms` returns the wall clock, rounded up. `died` receives the key and the dead-letter record of a task."""
+    """The task queue. Not thread-safe.
+
+    `now_ms` returns the wall clock, rounded up. `died` receives the key and the dead-letter record of a task.
+    """
 
     def __init__(
         self,
@@ -89,7 +92,7 @@ class MemoryTasks:
         self.runs: list[EndedRun] = []  # in the order in which they ended
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
-        """Raises `Refused` for tasks that are not taken at any time."""
+        """Raise `Refused` if such a task could never be accepted."""
         refused = self._refusal(handler, call, priority)
         if refused is not None:
             raise Refused(refused.error or refused.code)
@@ -149,20 +152,20 @@ class MemoryTasks:
         heapq.heappush(self._due, (stored.due_ms, key))
 
     def take_due(self) -> list[int]:
-        """Keys whose time has come since the last call, the longest due first."""
+        """Return the keys that have become due since the last call, earliest first."""
         now_ms, found = self._now_ms(), list[int]()
         while self._due and self._due[0][0] <= now_ms:
             found.append(heapq.heappop(self._due)[1])
         return found
 
     def next_ms(self) -> int | None:
-        """When the next one that still waits is due."""
+        """Return when the next queued task is due, or None."""
         while self._due and self._due[0][1] not in self._open:
             heapq.heappop(self._due)
         return self._due[0][0] if self._due else None
 
     def waiting(self) -> list[int]:
-        """Those that are due and have not begun."""
+        """Return the keys of the tasks that are due and have not started."""
         now_ms = self._now_ms()
         return [key for key, task in self._open.items() if task.due_ms <= now_ms and not self._is_claimed(key)]
 
@@ -181,7 +184,7 @@ class MemoryTasks:
         return decode_envelope(self._open[key].value).handler
 
     def begin(self, key: int) -> Task | None:
-        """Start an attempt of a runnable task. Return its run or check, to be reported with `ended`, or None if it ended without one."""
+        """Start an attempt. Return its run or check, to be reported with `ended`, or None if it needs neither."""
         delivery = self._deliveries[key] = Delivery(
             self._read(self._open[key]), self._ledger, self._keep, self._unwanted
         )
@@ -193,7 +196,7 @@ class MemoryTasks:
         self._next(self._deliveries[key])
 
     def ended(self, key: int, outcome: RunOutcome) -> Task | None:
-        """Report the outcome of the task's pending run or check. Return the run or check that follows in the same attempt, if any."""
+        """Report the outcome of the pending run or check. Return the next one in the same attempt, if any."""
         delivery = self._deliveries[key]
         self._open[key].run_s = outcome.wall_s
         if delivery.is_check:
@@ -273,7 +276,7 @@ class MemoryTasks:
                 state=state,
                 attempt=one.after + 1,
                 submitted_ms=one.submitted_ms,
-                ended_ms=min(now_ms, again_ms or now_ms),  # the clock went on since the retry was planned
+                ended_ms=min(now_ms, again_ms or now_ms),  # the clock has advanced since the retry was planned
                 run_ms=round(1000 * task.run_s),
                 error=error.partition("\n")[0],
                 again_ms=again_ms,

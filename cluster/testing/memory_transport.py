@@ -1,6 +1,6 @@
-"""Leads clients to a cluster in memory instead of to nodes (shell): each call goes through the code of the server, and no socket.
+"""Connects clients to an in-memory cluster by calling the server's code directly, without sockets (shell).
 
-So a request is refused in the same words, and an error has the same class, as over gRPC.
+Errors therefore have the same classes and messages as over gRPC.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ ADDRESS = "memory:1"
 
 
 class _Declared(Mapping[str, Handler]):
-    """The handlers of this process, also those that are declared later."""
+    """A live view of the handlers that are declared in this process."""
 
     def __getitem__(self, name: str) -> Handler:
         return RunnableHandlers()[name].declaration
@@ -43,7 +43,7 @@ class _Declared(Mapping[str, Handler]):
 
 
 class _Ended(Exception):
-    """What gRPC makes of a call that was aborted."""
+    """Imitates the error that gRPC raises for an aborted call."""
 
     def __init__(self, code: Any, details: str, trailer: Sequence[tuple[str, str]]) -> None:
         super().__init__(details)
@@ -51,7 +51,7 @@ class _Ended(Exception):
 
 
 class _Call:
-    """The server's side of one call, as far as ours looks at it."""
+    """Imitates the parts of gRPC's server-side call context that the servicer uses."""
 
     def __init__(self, timeout_s: float) -> None:
         self._timeout_s = timeout_s
@@ -68,13 +68,14 @@ class _Call:
 
 
 class MemoryTransports:
-    """One cluster for all clients that it is given to. Thread-safe."""
+    """An in-memory cluster that several clients can share. Thread-safe."""
 
     address = ADDRESS
 
     def __init__(self, *, at_once: bool = False, now: datetime | None = None) -> None:
         self._clock, self._lock = MemoryClock(now), RLock()
-        # Tests may share a data base in which checks have noted keys. A key costs more than a microsecond, so no two clusters have one.
+        # Tests may share a database in which checks have recorded keys. Creating a task takes more than a microsecond,
+        # so starting at the current time keeps the keys of successive clusters distinct.
         first_key = time.time_ns() // 1000
         self._cluster = MemoryCluster(_Declared(), now_ms=self._clock.wall_ms, first_key=first_key)
         self._servicer = Servicer(cast(Any, self._cluster))
@@ -92,7 +93,7 @@ class MemoryTransports:
             return answer
 
         def submit(task: NewTask) -> Submitted:
-            """As in a call that others share. There is none here: a handler that runs within a submit may submit itself."""
+            """Send the task in its own batch, because an eager handler may submit again from inside this call."""
             try:
                 return send([task], timeout_s, _unheard)[0]
             except Exception as error:
@@ -130,7 +131,7 @@ class MemoryTransports:
         )
 
     def _before(self, method: str, request: Any) -> Steps[None]:
-        """Who waits sees the end of what can be run."""
+        """Return the steps that run tasks before a call is answered, so that a waiting caller sees them finish."""
         match method:
             case "Wait":
                 return self.runs.awaited(request.keys, request.timeout_s)
@@ -140,7 +141,7 @@ class MemoryTransports:
                 return self.runs.asked(())
 
     def _answer(self, method: str, request: Any, timeout_s: float) -> tuple[Any, list[int]]:
-        """And the keys that are due now and have not run."""
+        """Return the response, and the keys that are now due to run in eager mode."""
         if method in CALLS and not hasattr(self._cluster, CALLS[method].function):
             raise Refused(
                 f"{method} is not supported by the in-memory cluster, which has only tasks, schedules and a "
@@ -155,4 +156,4 @@ class MemoryTransports:
 
 
 def _unheard(keys: Sequence[int]) -> None:
-    """Who waits too long for an answer is told the key: here nobody does."""
+    """Ignore the assigned keys, which are needed only when a submit times out."""

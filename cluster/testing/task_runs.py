@@ -1,7 +1,7 @@
-"""Which tasks run when, in a cluster in memory: as steps that yield what is to be run, so that threads and asyncio drive the same (shell).
+"""Decides when the tasks of an in-memory cluster run (shell).
 
-A handler may submit tasks itself. They run when it has ended, or as soon as it waits for them: so a chain of a thousand tasks is no deep
-recursion.
+The logic is written as generators that yield what to run, so that threads and asyncio can share it. Tasks that a
+handler submits run after it returns, or as soon as it waits for them, so a long chain causes no deep recursion.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from quorate.cluster.values.task import TaskCounts, TaskState
 from quorate.executor import Outcome, Task
 from quorate.executor.worker_process.call_here import run_here, run_in_loop
 
-LOOK_S = 0.001  # for the end of a task that another thread runs
+LOOK_S = 0.001  # polling interval for a task that another thread runs
 NOTHING_RUNS = (
     "the task cannot finish, because this in-memory cluster only records tasks; call run_all() or "
     "run(key) on the test client before you wait, or create the client with at_once=True"
 )
 
 Answer = TypeVar("Answer")
-Steps = Generator[Task | float, Outcome | None, Answer]  # a run, or seconds to wait
+Steps = Generator[Task | float, Outcome | None, Answer]  # yields a task to run, or seconds to sleep
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class _Inside:
-    """The runs that this thread, or this coroutine, is within. `later`: what they have submitted."""
+    """The tasks that this thread or coroutine is running. `later` holds the tasks that they have submitted."""
 
     running: set[int] = field(default_factory=set)
     later: deque[int] = field(default_factory=deque)
@@ -48,7 +48,7 @@ _inside: ContextVar[_Inside | None] = ContextVar("quorate_test_runs", default=No
 
 
 class TaskRuns:
-    """`lock`: held around all that is asked of `cluster`, never while a handler runs."""
+    """Runs the tasks of `cluster`. `lock` is held for every access to `cluster`, but never while a handler runs."""
 
     def __init__(self, cluster: MemoryCluster, clock: MemoryClock, lock: RLock, *, at_once: bool) -> None:
         self._cluster, self._clock, self._lock = cluster, clock, lock
@@ -56,7 +56,7 @@ class TaskRuns:
         self._starting: set[int] = set()  # taken from the queue by a caller that is about to run them
 
     def take_due(self) -> list[int]:
-        """Return the keys to pass to `submitted`. Until they start, other threads wait for them as for running tasks."""
+        """Return the keys to pass to `submitted`. Until they start, other threads treat them as running."""
         with self._lock:
             keys = self._cluster.tasks.take_due() if self.at_once else []
             if _present() is None:
@@ -76,12 +76,12 @@ class TaskRuns:
                 self._starting.difference_update(keys)
 
     def asked(self, keys: Sequence[int]) -> Steps[None]:
-        """A handler wants to know of these: they may be what it has submitted."""
+        """Run these tasks if the caller is a handler, which may have submitted them and now asks for their state."""
         if _present() is not None:
             yield from self._run_each(keys)
 
     def awaited(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
-        """Moves the clock to what is waited for, at most so far."""
+        """Wait for these tasks. In eager mode, advance the clock by up to `timeout_s` and run what becomes due."""
         yield from self.asked(keys)
         until_ms, until_s = self._clock.wall_ms() + int(timeout_s * 1000), time.monotonic() + timeout_s
         while self._are_open(keys):
@@ -98,7 +98,7 @@ class TaskRuns:
                 yield from self._run_each(self._turn(moment_ms))
 
     def pause(self, pause_s: float) -> Steps[None]:
-        """Somebody waits for something. Raises `WaitTimeout` where nothing will come."""
+        """Let time pass for a caller that is polling. Raises `WaitTimeout` if no task can run meanwhile."""
         if self._is_busy():
             yield LOOK_S
         elif self.at_once:
@@ -107,7 +107,7 @@ class TaskRuns:
             raise WaitTimeout(NOTHING_RUNS)
 
     def advance(self, seconds: float) -> Steps[None]:
-        """From one thing that is due to the next."""
+        """Advance the clock from one due time to the next, running the due tasks in eager mode."""
         until_ms = self._clock.wall_ms() + round(seconds * 1000)
         while (moment_ms := self._next_ms()) is not None and moment_ms <= until_ms:
             due = self._turn(moment_ms)
@@ -116,7 +116,7 @@ class TaskRuns:
         self._clock.move_to(until_ms)
 
     def run_all(self) -> Steps[TaskCounts]:
-        """What is due, and what that submits. -> how all these stand now."""
+        """Run all due tasks and the tasks that they submit. Return their counts by current state."""
         keys: set[int] = set()
         while True:
             with self._lock:
@@ -128,7 +128,7 @@ class TaskRuns:
             yield from self._run_each(waiting)
 
     def run(self, key: int) -> Steps[None]:
-        """Also before it is due. Raises `LookupError`."""
+        """Run one task, even if it is not due. Raises `LookupError` for an unknown key."""
         with self._lock:
             if not self._cluster.tasks.has(key):
                 raise LookupError(f"task {key} was not submitted to this in-memory cluster")
@@ -143,14 +143,14 @@ class TaskRuns:
             return self._cluster.next_ms()
 
     def _turn(self, moment_ms: int) -> list[int]:
-        """What is due then."""
+        """Move the clock to `moment_ms`, fire the schedules, and return the keys that have become due."""
         self._clock.move_to(moment_ms)
         with self._lock:
             self._cluster.recurring.fire()
             return self._cluster.tasks.take_due()
 
     def _is_busy(self) -> bool:
-        """Another thread or coroutine runs something."""
+        """Return whether another thread or coroutine is running a task."""
         inside = _present()
         with self._lock:
             busy = self._cluster.tasks.running() | self._starting
@@ -172,7 +172,7 @@ class TaskRuns:
             _inside.reset(token)
 
     def _run(self, key: int, inside: _Inside, early: bool) -> Steps[None]:
-        """All its attempts, but for those that the handler itself wants later."""
+        """Run all attempts of a task, except for retries that the handler asked to delay."""
         tasks = self._cluster.tasks
         while True:
             with self._lock:
@@ -209,7 +209,7 @@ def _present() -> _Inside | None:
 
 
 def drive(steps: Steps[Answer]) -> Answer:
-    """In this thread."""
+    """Run the steps in this thread and return their result."""
     try:
         step = next(steps)
         while True:
@@ -226,7 +226,7 @@ def drive(steps: Steps[Answer]) -> Answer:
 
 
 async def drive_awaited(steps: Steps[Answer]) -> Answer:
-    """In this loop."""
+    """Run the steps in the current event loop and return their result."""
     try:
         step = next(steps)
         while True:
