@@ -36,7 +36,7 @@ class Callee(Protocol):
 
 
 def batchable(apply_async: Method) -> Method:
-    """Mark an `apply_async` method that only submits the task, so that a group may bypass it to submit in one request."""
+    """Mark an `apply_async` method that only submits, so that a group may bypass it and use one request."""
     _batchable.append(apply_async)
     return apply_async
 

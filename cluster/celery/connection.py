@@ -1,6 +1,6 @@
-"""Which cluster an application talks to (shell): its client is made when it is first needed.
+"""Connects an application to its cluster (shell).
 
-Until then it is not even imported: most workers submit nothing, and gRPC takes 20 MB of each.
+The client is imported and created on first use, because most workers submit nothing and gRPC costs each one 20 MB.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SCHEME = "quorate"
 
 
 class Connection:
-    """`broker()`: as the application says it now; None: $QUORATE_API. Thread-safe."""
+    """A thread-safe, lazily created client. `broker` returns the current broker setting, or None for $QUORATE_API."""
 
     def __init__(self, broker: Callable[[], object] = lambda: None) -> None:
         self._broker = broker
@@ -28,7 +28,7 @@ class Connection:
 
     @property
     def client(self) -> Client:
-        """Raises `SettingsError`."""
+        """The client for the current broker setting. Raises `SettingsError`."""
         from quorate.cluster.client.client import Client
 
         addresses = addresses_of(self._broker())
@@ -45,14 +45,14 @@ class Connection:
 
 
 def addresses_of(broker: object) -> str:
-    """ "quorate://10.0.0.1:7101,10.0.0.2:7101" as a client takes it. Raises `SettingsError` for the brokers of Celery."""
+    """Convert "quorate://HOST:PORT,..." to a client's addresses. Raises `SettingsError` for any other scheme."""
     if not broker:
         return ""
     urls = broker if isinstance(broker, list | tuple) else str(broker).replace(";", ",").split(",")
     addresses = []
     for url in urls:
         scheme, mark, rest = str(url).strip().rpartition("://")
-        if mark and scheme != SCHEME:  # the rest may have a password in it
+        if mark and scheme != SCHEME:  # the message omits the rest, which may contain a password
             raise SettingsError(
                 f"the broker {scheme}://... is not supported; give the API addresses of Quorate nodes, such as "
                 f"{SCHEME}://10.0.0.1:7101, or omit the broker and set QUORATE_API"

@@ -1,6 +1,6 @@
-"""The current application, to which shared tasks belong: the one that was made last.
+"""Tracks the current application, to which shared tasks belong. By default it is the one created last.
 
-Modules of shared tasks may be imported before it or after it, so each side finds the other here.
+Shared tasks may be imported before or after the application is created, so both register here.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from quorate.cluster.celery.connection import Connection
 
 class Shared(Protocol):
     def join(self, app: Any) -> None:
-        """Belongs to this application from now on."""
+        """Register this task with `app`, which replaces its previous application."""
 
 
 _app: Any = None
@@ -21,7 +21,7 @@ _unnamed = Connection()
 
 
 def find_app() -> Any:
-    """None: there is none yet."""
+    """Return the current application, or None if there is none yet."""
     return _app
 
 

@@ -1,6 +1,7 @@
 """Turns a function into a Celery task, and the task into a Quorate handler.
 
-The handler is declared again whenever a setting that affects it changes, because most applications load their settings late.
+The handler is declared again whenever a setting that affects it changes, because most applications load their settings
+late.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ MAIN = "__main__"
 
 
 def task_name(function: Callable[..., Any], main: str | None) -> str:
-    """Return the name that Celery would choose, such as "shop.tasks.add". In a script, `main` replaces the module name."""
+    """Return the name that Celery would choose, such as "shop.tasks.add". In a script, `main` replaces the module."""
     module = getattr(function, "__module__", None) or MAIN
     return f"{main or MAIN if module == MAIN else module}.{getattr(function, '__name__', type(function).__name__)}"
 
@@ -30,9 +31,9 @@ def task_name(function: Callable[..., Any], main: str | None) -> str:
 def task_class(
     base: type[Task], app: Application, name: str, function: Callable[..., Any], options: Mapping[str, Any]
 ) -> type[Task]:
-    """Return the class of one task. As in Celery, `run` and all options are class attributes, so `base.__init__` can use them.
+    """Return the class of one task. Raises `Refused` for an unsupported option.
 
-    Raises `Refused` for an unsupported option.
+    As in Celery, `run` and all options are class attributes, so `base.__init__` can use them.
     """
     if options.get("pydantic"):
         raise Refused(
@@ -74,7 +75,7 @@ def declare(task: Task, find: Callable[[], Task]) -> None:
 
 
 def _entry(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
-    """Return the function that a worker calls. `context` is positional-only, as a task may have a parameter of that name."""
+    """Return the function that a worker calls. `context` is positional-only, as a task may use that name too."""
 
     def entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
         return WorkerRun(find(), context, args, kwargs).run()

@@ -1,4 +1,4 @@
-"""Sets up Django before a project's tasks are imported, and defers submits to a commit (shell). Django is only imported if it is in use."""
+"""Sets up Django before tasks are imported, and defers submits to a commit (shell). Imports Django only if in use."""
 
 from __future__ import annotations
 

@@ -16,7 +16,10 @@ ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "re
 
 
 class AskedRetry(NamedTuple):
-    """One call of `self.retry()`. `is_additional`: it was given new arguments and `throw=False`, so the current run continues."""
+    """One call of `self.retry()`.
+
+    `is_additional` means that it was given new arguments and `throw=False`, so the current run continues.
+    """
 
     retry: Retry
     is_additional: bool
@@ -26,8 +29,8 @@ class AskedRetry(NamedTuple):
 class Request:
     """Information about the current run of a task, with the attributes of Celery's `self.request`.
 
-    `id` is None if the task was called as a plain function. `context` is Quorate's own `Context` for the run. The custom `headers` of the
-    call can also be read as attributes.
+    `id` is None if the task was called as a plain function. `context` is Quorate's own `Context` for the run. The
+    custom `headers` of the call can also be read as attributes.
     """
 
     task: str = ""

@@ -122,7 +122,8 @@ class AsyncResult:
     def revoke(self, terminate: bool = False, **unused: object) -> None:
         """Prevent the task from starting or being retried.
 
-        A running attempt continues. With `terminate=True` it is interrupted, and killed if it has not stopped after one second.
+        A running attempt continues. With `terminate=True` it is interrupted, and killed if it has not stopped after one
+        second.
         """
         if known_key(self.id) is not None:
             self.handle.cancel(kill=terminate)

@@ -37,7 +37,7 @@ def wait_s(asked: Asked, default_s: float, now: datetime) -> float:
 
 
 def backoff_s(task: Backoff, retries: int, random_to: Callable[[int], int]) -> float | None:
-    """Return the delay of an automatic retry, or None without backoff. `random_to(n)` returns an integer from 0 to n."""
+    """Return the delay of an automatic retry, or None without backoff. `random_to(n)` picks an integer in 0..n."""
     if not task.retry_backoff:
         return None
     factor = int(max(1.0, float(task.retry_backoff)))

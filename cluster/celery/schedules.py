@@ -1,7 +1,8 @@
-"""`crontab`, intervals and the entries of `beat_schedule` -> schedules of Quorate (pure).
+"""Translates `crontab`, intervals and the entries of `beat_schedule` into Quorate schedules (pure).
 
-Celery runs a task where the day of the month *and* that of the week fit; cron, as we read it, where one of the two does, unless a field
-begins with a star. So such a field is written with one that adds nothing: `*/31` is the first day only.
+Celery fires when both the day of the month and the day of the week match. Cron fires when either matches, unless one of
+the two fields starts with a star. To get Celery's behavior, one field is prefixed with a star term that matches no
+additional day: `*/31`, for example, matches only the first day of the month.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Field(NamedTuple):
     words: tuple[str, ...] = ()
 
     def numbers(self, spec: Spec) -> frozenset[int]:
-        """Raises `Refused`."""
+        """Return the values that `spec` matches. Raises `Refused`."""
         if isinstance(spec, int):
             spec = (spec,)
         found = {one for part in spec.split(",") for one in self._part(part)} if isinstance(spec, str) else set(spec)
@@ -43,7 +44,7 @@ class Field(NamedTuple):
         return frozenset(found)
 
     def text(self, spec: Spec) -> str:
-        """As short as cron can say it."""
+        """Return `spec` in compact cron syntax."""
         found = sorted(self.numbers(spec))
         everything = range(self.first, self.last + 1)
         if len(found) > 1:
@@ -55,7 +56,7 @@ class Field(NamedTuple):
         return ",".join(f"{a}" if a == b else f"{a}-{b}" for a, b in zip(starts, ends, strict=True))
 
     def _part(self, part: str) -> Iterable[int]:
-        """`5`, `mon`, `8-17`, `*/15`, `fri-mon`."""
+        """Expand one term, such as `5`, `mon`, `8-17`, `*/15` or `fri-mon`."""
         span, slash, step = part.strip().partition("/")
         first, dash, last = span.partition("-")
         everything = list(range(self.first, self.last + 1))
@@ -162,7 +163,7 @@ def when(given: object, zone: str) -> ScheduleOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One of `beat_schedule`. `options`: of its submits."""
+    """One entry of `beat_schedule`. `options` are the `apply_async` options of its tasks."""
 
     name: str
     task: str
@@ -188,7 +189,7 @@ def entry_of(name: str, given: Mapping[str, Any]) -> Entry:
 
 
 def schedule_of(entry: Entry, prefix: str, zone: str) -> Schedule:
-    """Raises `Refused`."""
+    """Translate an entry into a schedule whose name starts with `prefix`. Raises `Refused`."""
     from quorate.cluster.client.schedule_calls import new_schedule
 
     name = prefix + entry.name

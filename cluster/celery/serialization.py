@@ -1,7 +1,8 @@
 """Converts arguments and results so that they arrive as they would with Celery's JSON serializer (pure).
 
-Dictionary keys become strings. Values that Celery can send but Quorate's payload format cannot, such as a naive datetime, are replaced by
-tagged dictionaries. Calls and results that need no tag are stored as ordinary payloads, so other clients and older nodes can read them.
+Dictionary keys become strings. Values that Celery can send but Quorate's payload format cannot, such as a naive
+datetime, are replaced by tagged dictionaries. Calls and results that need no tag are stored as ordinary payloads, so
+other clients and older nodes can read them.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ def _decoded(value: Any) -> Any:
 
 
 def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Return the positional and keyword arguments to store for `call`. `is_json` converts dictionary keys to strings."""
+    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings."""
     encoder = _Encoder(is_json=is_json)
     args = tuple(encoder.encode(call.args))
     kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}

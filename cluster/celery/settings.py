@@ -1,7 +1,8 @@
 """Implements `app.conf`, with a warning for each unsupported setting that would change behavior (pure).
 
-Every name is stored, so an application can read back its own settings. Names from before Celery 4 and names with a namespace prefix are
-converted to the current lowercase names. The source of `config_from_object` is read on first use, because Django may not be set up earlier.
+Every name is stored, so an application can read back its own settings. Names from before Celery 4 and names with a
+namespace prefix are converted to the current lowercase names. The source of `config_from_object` is read on first use,
+because Django may not be set up earlier.
 """
 
 from __future__ import annotations
@@ -94,8 +95,8 @@ DIFFERENT = {  # the alternative to each ignored setting
 class Settings:
     """An application's settings, readable and writable as attributes or as items.
 
-    A value that was set directly wins over the source of `config_from_object`, which wins over the default. `changed` is called with the
-    names that may have a new value, and `told` with each warning.
+    A value that was set directly wins over the source of `config_from_object`, which wins over the default. `changed`
+    is called with the names that may have a new value, and `told` with each warning.
     """
 
     def __init__(self, changed: Callable[[set[str]], None], told: Callable[[str], None]) -> None:
@@ -113,7 +114,7 @@ class Settings:
         vars(self)["_source"] = source
 
     def load(self) -> None:
-        """Read the source if it is new. Concurrent threads each read it, so that none continues without the settings."""
+        """Read the source if it is new. Concurrent threads each read it, so none continues without the settings."""
         source = self._source
         if source is None or self._loading.get():  # a source that reads a setting itself gets the values known so far
             return
@@ -128,7 +129,7 @@ class Settings:
             self._loading.reset(token)
 
     def _selected(self, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the settings of a source. As in Celery, a prefixed name wins over a current name, and that over an old name."""
+        """Return a source's settings. As in Celery, prefixed names win over current names, and those over old ones."""
         names = [name for name in given if not name.startswith("_")]
         old = [name for name in names if name in OLD_NAMES]
         current = [name for name in names if name not in OLD_NAMES and (name.islower() or not self._prefix)]

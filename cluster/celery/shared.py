@@ -15,7 +15,7 @@ from quorate.executor.handlers.declared_functions import note_function
 
 
 def _app() -> Celery:
-    """Without any it is one whose cluster $QUORATE_API names."""
+    """Return the current application. If there is none, create one that connects to $QUORATE_API."""
     found: Celery = find_app() or Celery()
     return found
 
@@ -37,7 +37,7 @@ class Proxy:
 
 
 class SharedTask:
-    """A proxy for a task of the current application. Assignments are forwarded too, because tests patch methods of tasks."""
+    """A proxy for a task of the current application. It forwards assignments too, because tests patch tasks."""
 
     def __init__(self, function: Callable[..., Any], options: Mapping[str, Any]) -> None:
         vars(self).update(_function=function, _options=options)

@@ -1,7 +1,7 @@
 """Records the arguments of a task's exception, and rebuilds the exception for `AsyncResult.get`.
 
-The arguments are added to the exception as a note, so they are the last line of the stored traceback. Rebuilding imports nothing and calls
-nothing but an exception class that this process has already imported.
+The arguments are added to the exception as a note, so they are the last line of the stored traceback. Rebuilding
+imports nothing and calls nothing but an exception class that this process has already imported.
 """
 
 from __future__ import annotations

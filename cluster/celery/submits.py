@@ -38,7 +38,7 @@ def uses_json(app: Application, serializer: object) -> bool:
 def new_task(
     app: Application, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]
 ) -> NewTask:
-    """Return the task to submit. Raises `Refused` for arguments that cannot be serialized and for unsupported options."""
+    """Return the task to submit. Raises `Refused` for unserializable arguments and for unsupported options."""
     parent = parent_request()
     inherited = {} if parent is None else {"root_id": parent.root_id, "parent_id": parent.id}
     given = {option: value for option, value in options.items() if value is not None or option == "priority"}

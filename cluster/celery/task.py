@@ -179,7 +179,8 @@ class Task:
     ) -> results.EagerResult:
         """Run the task in this process and return an `EagerResult`. Retries run immediately.
 
-        If `throw` is true, the task's exception is raised instead of stored. It defaults to the setting `task_eager_propagates`.
+        If `throw` is true, the task's exception is raised instead of stored. It defaults to the setting
+        `task_eager_propagates`.
         """
         does_throw = self.app.conf.task_eager_propagates if throw is None else throw
         id, parent = task_id or str(uuid.uuid4()), parent_request()

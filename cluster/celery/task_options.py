@@ -1,11 +1,12 @@
 """Translates the options of a Celery task into handler options and warnings (pure).
 
-Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if its worker dies. That
-corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With `acks_late` a task is at-least-once. So is
-a task that can ask for a retry (`bind`, `autoretry_for`), because at-most-once allows only one attempt.
+Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if
+its worker dies. That corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With
+`acks_late` a task is at-least-once. So is a task that can ask for a retry (`bind`, `autoretry_for`), because
+at-most-once allows only one attempt.
 
-The failing run itself asks for a retry, with Celery's delays (`retry_rules.py`). The handler's retry policy covers only the failures that
-the task's code cannot handle: a time limit and the death of its worker.
+The failing run itself asks for a retry, with Celery's delays (`retry_rules.py`). The handler's retry policy covers only
+the failures that the task's code cannot handle: a time limit and the death of its worker.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from typing import Any, NamedTuple, Protocol
 from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.retries import ATTEMPTS_MAX
 
-CLEANUP_S = 5.0  # between the exception of a time limit and the end of the process
+CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
 CAP_S = 600.0
-HIGH_FROM, LOW_TO = 7, 2  # of priorities from 0 to 9, as RabbitMQ orders them
+HIGH_FROM, LOW_TO = 7, 2  # thresholds for priorities from 0 to 9, ordered as in RabbitMQ
 QUEUE = "queue= is ignored: a task runs on any node whose --handlers option names its module"
 
 

@@ -1,4 +1,4 @@
-"""Calls a task's function and its hooks, and applies `autoretry_for` (shell). Workers and `Task.apply` share this code."""
+"""Calls a task's function and hooks, and applies `autoretry_for`, for both workers and `Task.apply` (shell)."""
 
 from __future__ import annotations
 
@@ -117,7 +117,8 @@ class _End:
     def _settle_retries(self, outcome: object) -> Retry | None:
         """Return the retry that continues this task, and submit any others as separate tasks.
 
-        Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the exception.
+        Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the
+        exception.
         """
         asked = self._request.asked_retries
         own = next((one.retry for one in reversed(asked) if not one.is_additional), None)

@@ -11,7 +11,7 @@ from quorate.cluster.values.errors import SettingsError
 
 
 def zone_of(setting: object, *, is_utc_default: bool) -> tzinfo:
-    """Return the zone that `setting` names. Without a setting, return UTC or the system's zone. Raises `SettingsError`."""
+    """Return the zone that `setting` names, by default UTC or the system's zone. Raises `SettingsError`."""
     if isinstance(setting, tzinfo):
         return setting
     name = str(setting or ("UTC" if is_utc_default else _system_zone()))

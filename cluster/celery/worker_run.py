@@ -1,7 +1,7 @@
-"""Runs a task in a worker: builds its request from the stored call, and turns its outcome into what the cluster stores (shell).
+"""Runs a task in a worker: builds its request from the stored call, and converts its outcome for storage (shell).
 
-A retry raises `Retry`, which the cluster treats like any `RetryLater`. The task waits in Kafka under the same ID, and the arguments of the
-retry replace the stored ones in the same write.
+A retry raises `Retry`, which the cluster treats like any `RetryLater`. The task waits in Kafka under the same ID, and
+the arguments of the retry replace the stored ones in the same write.
 """
 
 from __future__ import annotations
