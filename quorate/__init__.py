@@ -16,7 +16,7 @@ handlers, and `quorate.cluster` connects both to Kafka and to clients. Names are
 handlers loads neither gRPC nor Kafka nor Raft.
 """
 
-# As typing.TYPE_CHECKING, without the import: the old names pass here at each start of an interpreter
+# Avoids importing `typing`, because the finder for the old package names may import this module at interpreter startup.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
@@ -132,7 +132,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> "Any":
-    """Of a name that is not there yet (PEP 562)."""
+    """Import an exported name on first use (PEP 562)."""
     from importlib import import_module
 
     if name == "testing":

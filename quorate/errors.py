@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from quorate.cluster.values.task import Submitted
 
-# Failure records and retry policies store exception classes by their full name, so these keep their released module name.
+# Failure records and retry policies store exception classes by their full name, so these keep their released module
+# name.
 _RELEASED_MODULE = "quorate.cluster.values.errors"
 
 

@@ -1,8 +1,8 @@
-"""Programs of version 0.1 say `import cluster`, `executor` and `consensus`: these names lead to `quorate.cluster` and so on.
+"""Maps the package names of version 0.1 (`cluster`, `executor`, `consensus`) to `quorate.cluster` and so on.
 
-They are looked for last, so any real module of such a name wins: a user's own `cluster.py`, or a package from an index. Nothing of Quorate
-imports by these names. An installed Quorate has a finder in each interpreter (`quorate.pth`), which loads this file when such a name is
-asked for. In a checkout Python finds the folder itself under the old name; its last lines call `stand_in`.
+The old names are resolved last, so a real module of the same name wins, such as a user's `cluster.py`. Quorate itself
+never imports them. In an installation, `quorate.pth` adds a finder that loads this module when an old name is imported.
+In a checkout, Python finds the folder itself under the old name, and its `__init__.py` calls `stand_in`.
 """
 
 import sys
@@ -11,7 +11,7 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any
 
-MOVED = {  # modules of 0.1 that have another place now
+MOVED = {  # modules of 0.1 that have moved
     "cluster.api": "quorate.cluster.values.task",
     "cluster.errors": "quorate.cluster.values.errors",
     "cluster.settings": "quorate.cluster.values.settings",
@@ -22,7 +22,7 @@ MOVED = {  # modules of 0.1 that have another place now
 
 
 class OldPackage(ModuleType):
-    """Hands on what the real package has. Its path is empty: else Python would load the files of the real one a second time."""
+    """Forwards attribute access to the real package. Its path is empty, or Python would load the files twice."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(import_module(_today(self.__name__)), name)
@@ -40,13 +40,13 @@ class Loader:
             sys.modules[module.__name__] = import_module(_today(module.__name__))
 
     def get_code(self, name: str) -> CodeType | None:
-        """For `python -m`."""
+        """Return the real module's code, which `python -m` needs."""
         real = util.find_spec(_today(name))
         return None if real is None else real.loader.get_code(real.name)  # type: ignore[union-attr]
 
 
 class Finder:
-    """For `sys.meta_path`, where no installed Quorate has put one."""
+    """A finder for `sys.meta_path`, used in a checkout, where `quorate.pth` has not added one."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:
@@ -58,7 +58,7 @@ def find_spec(name: str) -> ModuleSpec | None:
     if package not in ("cluster", "consensus", "executor"):
         return None
     if rest and not isinstance(sys.modules.get(package), OldPackage):
-        return None  # a part of somebody else's package
+        return None  # a submodule of an unrelated package
     try:
         real = util.find_spec(_today(name))
     except ModuleNotFoundError:
@@ -67,7 +67,7 @@ def find_spec(name: str) -> ModuleSpec | None:
 
 
 def stand_in(name: str) -> None:
-    """For the folder `name` of a checkout that was found under its old name."""
+    """Replace a checkout's package that was imported under its old `name` with an alias of the real package."""
     if Finder not in sys.meta_path:
         sys.meta_path.append(Finder)
     package = sys.modules[name] = OldPackage(name)
