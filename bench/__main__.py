@@ -1,7 +1,9 @@
-"""All benches, one after the other: `python -m bench [--full] [--only NAME ..] [--output DIR]`.
+"""Run all benchmarks in sequence.
 
-Each runs as a program of its own with `--quick` unless `--full` is given, so that one that fails or hangs costs the others nothing. Their
-reports are lines of `results.jsonl`; `charts.py` draws them.
+Usage: `python -m bench [--full] [--only NAME ...] [--output DIR]`
+
+Each benchmark runs in its own process, so that a failure or hang does not affect the others, and with `--quick` unless
+`--full` is given. Their reports are written to `results.jsonl` and drawn by `charts.py`.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from typing import Any
 
 from bench.charts import draw
 
-BENCHES = {  # for how many seconds one may run, twice what it takes on two cores
+BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "noop": 600,
     "submit": 300,
     "cost": 300,
@@ -39,7 +41,7 @@ FULL_TIMES = 6
 
 
 def run(name: str, *, is_full: bool) -> dict[str, Any]:
-    """Its report. Raises `RuntimeError` with what it said when it ends without one."""
+    """Run one benchmark and return its report. Raises `RuntimeError` if it fails or times out."""
     command = [sys.executable, "-m", f"bench.{name}", "--json", *([] if is_full else ["--quick"])]
     within_s = BENCHES[name] * (FULL_TIMES if is_full else 1)
     try:

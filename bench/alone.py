@@ -1,4 +1,4 @@
-"""An executor with nothing around it, and handlers that do nothing: what is left is the price of running a task."""
+"""Runs no-op tasks on a standalone executor, to measure the overhead of running a task."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ OFFERED_MAX = 1_000
 
 
 class Alone:
-    """Tasks of the handler `noop`, which is in this lane."""
+    """A standalone executor that runs tasks of the handler `noop`, which must be declared in `lane`."""
 
     def __init__(self, lane: Lane, **options: object) -> None:
         self._lane = lane
@@ -42,7 +42,7 @@ class Alone:
             return self._ended
 
     def tasks_per_s(self, count: int) -> float:
-        """From the first offer to the last outcome, with always as many offered as the executor wants."""
+        """Return the throughput from the first offer to the last outcome, keeping the executor at capacity."""
         self._ended = offered = seen = 0
         started = time.perf_counter()
         while seen < count:
@@ -55,7 +55,7 @@ class Alone:
         return count / (time.perf_counter() - started)
 
     def waits_s(self, count: int) -> list[float]:
-        """From offer to outcome, one task at a time, sorted."""
+        """Run tasks one at a time, and return their sorted latencies from offer to outcome."""
         waits: list[float] = []
         for _ in range(count):
             self._ended = 0
@@ -68,7 +68,7 @@ class Alone:
 
 @contextmanager
 def alone(lane: Lane, source: Source, *, workers: int) -> Iterator[Alone]:
-    """Started, and stopped at the end."""
+    """Yield a running executor for the handlers in `source`, and stop it afterward."""
     started = Alone(lane, sources=[source], workers=workers)
     try:
         yield started

@@ -1,4 +1,4 @@
-"""The coroutine that costs nothing."""
+"""A no-op coroutine handler."""
 
 from quorate.executor import handler
 

@@ -23,13 +23,13 @@ from quorate.cluster.values.topics import all_topics, tasks_topic
 from quorate.executor import encode_arguments
 
 HANDLER = "noop"
-FILL_RECORDS = 10_000  # handed to the client library at once
+FILL_RECORDS = 10_000  # records per call of the client library
 FILL_WITHIN_S = 60.0
 
 
 @contextlib.contextmanager
 def bench_broker(where: Path | None) -> Iterator[str]:
-    """The broker named by $QUORATE_KAFKA, or one of our own for as long as this lasts; its files on a disk."""
+    """Yield the address in $QUORATE_KAFKA, or that of a temporary broker whose files are on a disk."""
     named = os.environ.get("QUORATE_KAFKA")
     if named:
         yield named
@@ -45,7 +45,7 @@ def bench_broker(where: Path | None) -> Iterator[str]:
 
 @contextlib.contextmanager
 def disk_and_broker(where: Path | None) -> Iterator[tuple[Path, str, str]]:
-    """A directory, removed at the end; the address of a broker, or "" and why there is none."""
+    """Yield a temporary directory, a broker's address and an error. Without a broker, the address is empty."""
     directory = disk_directory(where)
     with contextlib.ExitStack() as ended:
         ended.callback(shutil.rmtree, directory, ignore_errors=True)
@@ -57,7 +57,7 @@ def disk_and_broker(where: Path | None) -> Iterator[tuple[Path, str, str]]:
 
 
 def fresh_prefix() -> str:
-    """A new name for topics and groups."""
+    """Return a new prefix for topics and consumer groups."""
     return f"bench{uuid.uuid4().hex[:10]}"
 
 
@@ -74,7 +74,8 @@ def task_record(queue: QueueId, *arguments: object) -> bytes:
 def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atomic: bool = False) -> None:
     """Write `record` to the task log once per key, and wait until Kafka has acknowledged all copies.
 
-    With `is_atomic`, the records are written in one transaction, so that no consumer sees any before the last is stored.
+    With `is_atomic`, the records are written in one transaction, so that no consumer sees any before the last is
+    stored.
     """
     failed: list[str] = []
     producer = Producer(

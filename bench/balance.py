@@ -3,8 +3,8 @@
 Usage: `python -m bench.balance [--json] [--quick] [--nodes 12] [--no-peers]`
 
 The first workload is a batch of equal tasks on nodes with 1, 1 and 8 workers. In the second, all nodes have one worker,
-long tasks occupy all but two of them, and short tasks of the same handler arrive. The tasks sleep, so the result does not
-depend on the number of cores. Celery runs both workloads with one worker program in place of each node.
+long tasks occupy all but two of them, and short tasks of the same handler arrive. The tasks sleep, so the result does
+not depend on the number of cores. Celery runs both workloads with one worker program in place of each node.
 """
 
 from __future__ import annotations

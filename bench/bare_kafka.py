@@ -1,6 +1,6 @@
-"""What Kafka alone takes: from a produce call to the same record in a consumer's hands, with a node's own settings and no node.
+"""Measures Kafka's own latency from producer to consumer, with a node's settings but without a node.
 
-Tasks make the same way, so this is the floor under `bench.latency`: what the broker and the machine take of it.
+Tasks take the same path, so this is the lower bound for `bench.latency`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MOMENT = struct.Struct(">Q")  # nanoseconds of time.monotonic
 
 
 def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> list[float]:
-    """Sorted."""
+    """Produce records at a steady rate and return their sorted latencies."""
     topic = f"{fresh_prefix()}.bare"
     ensure_topics(kafka, [topic], timeout_s=WITHIN_S)
     producer = TaskProducer(kafka, acks="1", name="bare", linger_ms=PROMPT_LINGER_MS)
@@ -35,7 +35,7 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
 
     try:
         with _reading(kafka, topic) as trips_s:
-            _until(submit, trips_s, 1)  # now the consumer has its partitions
+            _until(submit, trips_s, 1)  # wait until the consumer has its partitions
             _until(lambda: time.sleep(0.01), trips_s, len(sent))
             first = len(sent)
             open_loop(submit, per_s=per_s, seconds=seconds, threads=threads)
@@ -47,7 +47,7 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
 
 @contextmanager
 def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
-    """How long each record was under way, as they come."""
+    """Consume `topic` in a thread, and yield a list to which each record's latency is appended."""
     consumer = whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)
     trips_s: list[float] = []
     stopping = threading.Event()

@@ -1,7 +1,7 @@
-"""A ledger that has run for long: a billion dense executed keys and a million scattered over 10^12, put on disk as a snapshot.
+"""Builds the snapshot of a long-lived ledger: a billion consecutive executed keys and a million scattered over 10^12.
 
-Running a billion tasks first would take hours; the snapshot is made of the ledger's own tables and written by the nodes' own store into the
-directory of each node before its first start; the empty journal there begins behind it.
+Running a billion tasks would take hours. Instead, the ledger's own tables and storage code write a snapshot into each
+node's directory before its first start. The empty journal there continues after the snapshot.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from quorate.consensus.storage.snapshots import SnapshotHead
 DENSE_KEYS = 1_000_000_000
 SCATTERED_KEYS = 1_000_000
 KEYS_END = 10**12
-NO_OPERATION = b"\x01"  # the entry that a leader of the library begins its term with
+NO_OPERATION = b"\x01"  # the entry with which a pysyncobj leader starts its term
 LAST_INDEX, TERM = 1_000, 1
 
 
 def big_ledger(*, dense: int = DENSE_KEYS, scattered: int = SCATTERED_KEYS) -> list[tuple[str, bytes]]:
-    """The sections of its snapshot."""
+    """Return the sections of the large ledger's snapshot."""
     ledger = LedgerMachine()
     ledger.executed.mark(split([1, dense + 1]), Outcome.DONE)
     chosen = sorted(random.Random(1).sample(range(dense + 1, KEYS_END), scattered))

@@ -1,4 +1,4 @@
-"""The two shapes of load on a ledger: threads that wait for each answer, and batches with several on the way."""
+"""Load generators for the ledger: threads that wait for each response, and a window of concurrent batches."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ END_WITHIN_S = 30.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answered:
-    """What one load got: `latencies_s` of the answered calls, sorted; `longest_gap_s` between two answers of anybody."""
+    """The result of one load. `latencies_s` is sorted; `longest_gap_s` is the longest time between responses."""
 
     elapsed_s: float
     latencies_s: list[float]
@@ -26,7 +26,7 @@ class Answered:
 
     @classmethod
     def of(cls, elapsed_s: float, moments: Iterable[float], latencies_s: Iterable[float], failed: int) -> Answered:
-        """`moments` of the answers, in any order."""
+        """Build the result. `moments` are the times of the responses, in any order."""
         gaps = (later - earlier for earlier, later in pairwise(sorted(moments)))
         return cls(
             elapsed_s=elapsed_s,
@@ -47,12 +47,12 @@ class Answered:
 
 
 def percentile(ordered: list[float], percent: float) -> float:
-    """The nearest rank of a sorted list."""
+    """Return a percentile of a sorted list, by nearest rank."""
     return ordered[min(len(ordered) - 1, int(len(ordered) * percent / 100))]
 
 
 def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> Answered:
-    """`threads` callers, each with one call on the way, for `seconds`, and once at least. One that raises is counted as failed."""
+    """Repeat `call` in each of `threads` threads for `seconds`, at least once. An exception counts as a failure."""
     ends = [array("d") for _ in range(threads)]
     latencies = [array("d") for _ in range(threads)]
     failed = [0] * threads
@@ -91,7 +91,7 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
 
 
 def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> Answered:
-    """One thread keeps `window` calls on the way for `seconds`; a latency is from sending to the answer."""
+    """Keep `window` calls in flight from one thread for `seconds`."""
     latencies: list[float] = []
     moments: list[float] = []
     failed = 0

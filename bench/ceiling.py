@@ -1,11 +1,14 @@
-"""How many no-op tasks per second can any Python node reach on this broker? `python -m bench.ceiling [--json] [--quick]`
+"""Measure the highest no-op throughput that any Python node could reach on this broker.
 
-The bare loop: records in batches of 500, doubles found by their key in a roaring set, handed on still encoded in
-batches of 128 over a socketpair, decoded and run in a worker process between two clock readings each, numbers of the ended ones back in
-batches, marks added, offsets committed. No lanes, no labels, no time-outs, no majority, one thread. A node is judged by its share of that.
+Usage: `python -m bench.ceiling [--json] [--quick]`
 
-It reads ahead as the consumers of a node do. With the client library's defaults the loop runs dry: after 100,000 records read ahead the
-library fetches nothing for a second, and the loop runs half as many.
+A minimal single-threaded loop fetches records in batches of 500, deduplicates their keys in a Roaring bitmap, and
+passes them undecoded to worker processes in batches of 128 over a socket pair. A worker decodes, runs and times each
+task, and returns the finished keys in batches. The loop marks them and commits offsets. There are no lanes, labels,
+timeouts or quorum. A node's throughput is reported as a fraction of this ceiling.
+
+The loop prefetches as a node's consumers do. With its defaults, the client library stops fetching for a second after
+100,000 prefetched records, which halves the throughput.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ from quorate.executor import decode_arguments
 
 FETCH_RECORDS = 500
 BATCH_TASKS = 128
-AHEAD_BATCHES = 2  # a worker: one that it runs, one that waits in its socket
+AHEAD_BATCHES = 2  # per worker: one running, and one waiting in its socket
 COMMIT_EVERY_S = 0.2
 GIVE_UP_S = 60.0
 READING = {"queued.max.messages.kbytes": 16_384, "fetch.queue.backoff.ms": PROPERTIES["fetch.queue.backoff.ms"]}
@@ -42,12 +45,12 @@ QUEUE = QueueId(HANDLER)
 FIELDS_AT = len(header_of(QUEUE)) + 3  # after the header, and the envelope's magic bytes and version
 LENGTH = struct.Struct(">I")
 RUNS, RUNS_QUICK = 5, 3
-TASKS, TASKS_QUICK = 600_000, 300_000  # fewer would be measured out of what was read ahead
+TASKS, TASKS_QUICK = 600_000, 300_000  # with fewer, the run would be served from prefetched records
 WORKERS = 2
 
 
 def ceiling_tasks_per_s(kafka: str, count: int) -> float:
-    """`count` records are there beforehand; from the first batch in to the last outcome back."""
+    """Store `count` records, and return the throughput from the first fetched batch to the last outcome."""
     prefix = fresh_prefix()
     make_topics(kafka, prefix)
     fill(kafka, prefix, range(1, count + 1), task_record(QUEUE))
@@ -79,7 +82,7 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
         try:
             while len(executed) < count:
                 if len(waiting) < FETCH_RECORDS:
-                    # waits for records only while there is nothing else to do
+                    # Block for records only when there is nothing else to do.
                     messages = consumer.consume(FETCH_RECORDS, 0.0 if waiting or in_flight else 0.005)
                     for message in messages:
                         key, value = message.key() or b"", message.value() or b""
@@ -121,7 +124,7 @@ def _send(one: socket.socket, batch: list[tuple[bytes, bytes]]) -> None:
 
 
 def _frames(data: bytearray) -> Iterator[Any]:
-    """Whole messages at the head of `data`, which they leave."""
+    """Remove the complete messages from the start of `data` and yield them."""
     while len(data) >= LENGTH.size:
         (size,) = LENGTH.unpack_from(data)
         if len(data) < LENGTH.size + size:
@@ -132,7 +135,7 @@ def _frames(data: bytearray) -> Iterator[Any]:
 
 @contextlib.contextmanager
 def _workers(count: int) -> Iterator[list[socket.socket]]:
-    """Forked before any thread of ours is there; they end when their socket closes."""
+    """Fork workers, which exit when their socket closes. Call it before starting any thread."""
     pids: list[int] = []
     sockets: list[socket.socket] = []
     for _ in range(count):

@@ -1,4 +1,4 @@
-"""Charts of a run of all benches: each figure beside its target, and beside what others reach on the same machine; the leader's cost."""
+"""Draws the benchmark results: figures against their targets, comparisons with other systems, and the leader's cost."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from bench.flood_charts import NOT_INSTALLED, OWN_COLOUR, Figure
 MISSED_COLOUR = "#c05020"
 PEER_COLOUR = "#b0b0b0"
 LINE_INCHES = 0.2
-AT_MOST_TIMES = 1000.0  # a time of next to nothing is not drawn further out than that
+AT_MOST_TIMES = 1000.0  # caps the bar of a time that is close to zero
 
 
 def draw(reports: Sequence[Mapping[str, Any]], where: Path) -> str:
-    """Returns what to tell the user."""
+    """Write the charts into `where`, and return a message for the user."""
     if Figure is None:
         return NOT_INSTALLED
     pictures = {"targets.svg": _targets(reports), "peers.svg": _peers(reports)}
@@ -28,7 +28,7 @@ def draw(reports: Sequence[Mapping[str, Any]], where: Path) -> str:
 
 
 def times_better(of: Mapping[str, Any]) -> float:
-    """How many times as good as its target: above 1 it is met."""
+    """Return the factor by which a figure beats its target. Below 1, the target is missed."""
     value, target = float(of["median"]), float(of["target"])
     if value == target:
         return 1.0
@@ -50,7 +50,7 @@ def _targets(reports: Sequence[Mapping[str, Any]]) -> Any:
 
 
 def _peers(reports: Sequence[Mapping[str, Any]]) -> Any:
-    """Figures that others have too, under the same name."""
+    """Draw the figures that other systems report under the same name."""
     rows, colours = [], []
     for report in reports:
         shared = {name for of_peer in report["peers"].values() for name in of_peer} & set(report["figures"])
@@ -67,7 +67,7 @@ def _peers(reports: Sequence[Mapping[str, Any]]) -> Any:
 
 
 def _leader(figures: Mapping[str, Any]) -> Any:
-    """What it costs to lead more and more nodes."""
+    """Draw the leader's CPU use against the number of nodes."""
     picture = Figure(figsize=(8, 3), layout="constrained")
     sides = {"idle_cores_of_leader": ("at rest, percent of a core", 100.0), "cpu_us_of_leader": ("for a task, us", 1.0)}
     for axes, (name, (title, times)) in zip(picture.subplots(1, 2), sides.items(), strict=True):

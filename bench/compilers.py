@@ -1,4 +1,4 @@
-"""Handlers in Java and C, compiled by the ordinary compilers of this machine against the API that comes with the executor."""
+"""Compiles Java and C handlers against the executor's API, using the compilers on this machine."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ STRICT_C = ("-std=c99", "-D_POSIX_C_SOURCE=200809L", "-Wall", "-Wextra", "-Wpeda
 
 
 class CompilerMissing(Exception):
-    """This machine has none; the text says what to install."""
+    """The compiler is not installed. The message says what to install."""
 
 
 def compiled_java(source: Path) -> Source:
-    """The handlers in this file. Raises CompilerMissing."""
+    """Compile a Java file and return its handler source. Raises `CompilerMissing`."""
     if shutil.which("javac") is None:
         raise CompilerMissing("no javac: install a JDK, 17 or later")
     folder = Path(tempfile.mkdtemp(prefix="quorate-java-"))
@@ -30,7 +30,7 @@ def compiled_java(source: Path) -> Source:
 
 
 def compiled_c(source: Path, *libraries: str) -> Source:
-    """The same in C; `libraries`: to link with, as "-lz". Raises CompilerMissing."""
+    """Compile a C file, linking `libraries` such as "-lz", and return its handler source. Raises `CompilerMissing`."""
     if shutil.which("cc") is None:
         raise CompilerMissing("no cc: install a C compiler")
     library = Path(tempfile.mkdtemp(prefix="quorate-c-")) / f"{source.stem}.so"

@@ -1,8 +1,10 @@
-"""What does a task cost that is submitted alone? `python -m bench.cost [--json] [--quick] [--threads]`
+"""Measure the CPU time and disk writes of a task that is submitted on its own.
 
-Tasks that do nothing are submitted one by one at a steady rate, as web requests do. Counted is the processor time of the nodes and their
-workers, less what the same cluster takes when nobody calls, and what they write to disk. `--threads` shows whose time it was, with py-spy
-(`pip install -e '.[bench]'`) and the right to look into processes.
+Usage: `python -m bench.cost [--json] [--quick] [--threads]`
+
+No-op tasks are submitted one by one at a steady rate, as web requests would do. The figures cover the nodes and their
+workers, minus what the same cluster uses when idle. `--threads` breaks the CPU time down by thread, which needs py-spy
+(`pip install -e '.[bench]'`) and permission to inspect processes.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from bench.running_cluster import Running, running_cluster
 RATES = (200, 1_000)
 THREADS = 16
 WARM_TASKS = 600
-MARKED_WITHIN_S = 1.0  # after the last submit: run, marked, committed
+MARKED_WITHIN_S = 1.0  # time for the last task to be run, marked and committed
 NAMES_WITHIN_S = 10.0
 SHOWN_US = 5.0
 
@@ -43,15 +45,15 @@ class Size:
 FULL = Size(rounds=3, seconds=10.0)
 QUICK = Size(rounds=1, seconds=4.0)
 
-Thread = tuple[int, int]  # process, thread
+Thread = tuple[int, int]  # process ID and thread ID
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spent:
-    """By all nodes and their workers until now."""
+    """The cumulative resource use of a set of processes."""
 
     cpu_ns: Mapping[Thread, int]
-    turns: Mapping[Thread, int]  # how often it got a core
+    turns: Mapping[Thread, int]  # how often each thread was scheduled
     written_bytes: int
 
     @classmethod
@@ -68,7 +70,7 @@ class Spent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """Of a task, beyond what an idle cluster takes."""
+    """The cost of one task, beyond that of an idle cluster."""
 
     cpu_us: float
     written_bytes: float
@@ -111,7 +113,7 @@ def cost_of_task(
 
 
 def thread_names(pid: int) -> dict[Thread, str]:
-    """Python's where it has one, else the system's."""
+    """Return each thread's Python name, or its system name if it has none."""
     names = {
         (pid, int(folder.name)): (folder / "comm").read_text().strip() for folder in Path(f"/proc/{pid}/task").iterdir()
     }

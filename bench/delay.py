@@ -1,8 +1,10 @@
-"""How late do delayed tasks begin, and what do a million cost that wait? `python -m bench.delay [--json] [--quick]`
+"""Measure how late delayed tasks start, and the cost of a million waiting ones.
 
-A real node with its broker. First tasks are due at 2,000 a second, submitted so far ahead that they wait on a tier of the delay tiers;
-each compares its clock with the moment at which it was due. Then a million that are due in an hour are submitted, the node is killed and
-started again beside them, and asked when two of them are due.
+Usage: `python -m bench.delay [--json] [--quick]`
+
+On one real node, 2,000 tasks become due per second. They are submitted early enough to wait in a delay tier, and each
+records how late it started. Then a million tasks are delayed by an hour, the node is killed and restarted, and the
+status of two of them is queried.
 """
 
 from __future__ import annotations
@@ -27,12 +29,12 @@ from quorate.cluster.values.task import Submitted, TaskState
 from quorate.cluster.values.timing import WhenDue
 
 DUE_PER_S = 2_000
-AHEAD_S = 17.0  # above the least tier
+AHEAD_S = 17.0  # longer than the shortest delay tier
 WARM_UP_TASKS = 2_000
 FAR_S = 3_600.0
 FAR_BATCH = 20_000
 STARTED_WITHIN_S = 60.0
-SETTLED_S = 3.0  # what a burst of submits has left behind is gone after it
+SETTLED_S = 3.0  # time for the temporary memory of a burst of submits to be freed
 LOOK_EVERY_S = 0.02
 
 Values = defaultdict[str, list[float]]
@@ -41,7 +43,7 @@ Values = defaultdict[str, list[float]]
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     runs: int
-    seconds: float  # at which tasks are due
+    seconds: float  # period in which tasks become due
     far_tasks: int
 
 
@@ -62,7 +64,7 @@ def measure(plan: Plan, directory: Path, kafka: str, values: Values) -> None:
 
 
 def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead_s: float) -> list[float]:
-    """Sorted, in ms, of so many tasks that are due at a steady rate, the first one in `ahead_s`."""
+    """Return the sorted lateness in ms of `count` tasks that become due at a steady rate, starting in `ahead_s`."""
     first_ms = int((time.time() + ahead_s) * 1000)
     dues_ms = [first_ms + number * 1000 // DUE_PER_S for number in range(count)]
     tasks = [replace(new_task("note_due", (due_ms, str(file)), when_due=when_due), at_ms=due_ms) for due_ms in dues_ms]
@@ -81,9 +83,9 @@ def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead
 
 
 def measure_far(count: int, running: Running, directory: Path, values: Values) -> None:
-    """A million tasks of an hour: memory before and after, then a start beside them."""
+    """Measure the memory, restart time and status queries of a node with `count` tasks delayed by an hour."""
     task = new_task("note_due", (0, str(directory / "far")), delay_s=FAR_S)
-    first = running.client.submit_tasks([task] * FAR_BATCH)  # so that what submitting itself takes is there
+    first = running.client.submit_tasks([task] * FAR_BATCH)  # puts the memory for submitting into the baseline
     require_stored(first)
     before = settled_rss_bytes(running)
     began = time.monotonic()
@@ -101,7 +103,7 @@ def measure_far(count: int, running: Running, directory: Path, values: Values) -
     for name, answer in (("status_s_1e6", first[-1]), ("status_again_s_1e6", first[0])):
         began = time.monotonic()
         while running.client.status(answer.key).state is not TaskState.DELAYED:
-            pass  # it says that it has not looked through all of them
+            pass  # the node has not finished scanning the delayed tasks
         values[name].append(time.monotonic() - began)
 
 
@@ -117,7 +119,7 @@ def require_stored(answers: Sequence[Submitted]) -> None:
 
 
 def figures_of(values: Values, why: str) -> dict[str, Any]:
-    """`why` nothing was measured, if so."""
+    """Return all figures. `why` explains those that were not measured."""
     rows: tuple[tuple[str, str, float | None], ...] = (
         ("lateness_p50_ms", "ms", 2.0),
         ("lateness_p99_ms", "ms", 5.0),

@@ -27,7 +27,7 @@ STANDS_STILL_S = 20.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drained:
-    """`cpu_us_per_task`: of the nodes and their workers, without the broker."""
+    """The result of running a backlog. `cpu_us_per_task` covers the nodes and their workers, but not the broker."""
 
     tasks_per_s: float
     cpu_us_per_task: float
@@ -35,7 +35,7 @@ class Drained:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Queue:
-    """Of `tasks`, for so many nodes with so many workers each. `handler`: one without arguments, declared for LANE in `modules`."""
+    """A backlog and its cluster. `workers` is per node. `handler` takes no arguments and is declared in `LANE`."""
 
     nodes: int
     workers: int
@@ -45,7 +45,7 @@ class Queue:
 
 
 def drain(kafka: str, directory: Path, queue: Queue) -> Drained:
-    """`directory` is new for each call."""
+    """Run the backlog on a new cluster and measure it. `directory` must be new."""
     with (
         running_cluster(directory, queue.modules, kafka, nodes=queue.nodes, workers=queue.workers) as running,
         Client(str(running.nodes[0]["api"])) as first,

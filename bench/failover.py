@@ -1,8 +1,11 @@
-"""How long is the ledger silent when its leader dies? `python -m bench.failover [--json] [--quick]`
+"""Measure how long the ledger is unavailable after its leader dies.
 
-Three key services in three processes, flushing to a disk; the leader is killed with SIGKILL, again and again, while both others are asked
-for a claim every 10 ms. The time runs from the signal to the first answer, on either, to a claim that was asked after it. The
-killed node comes back before the next round. Then a whole cluster under 5,000 tasks/s.
+Usage: `python -m bench.failover [--json] [--quick]`
+
+Three key services run in separate processes and flush to disk. The leader is repeatedly killed with SIGKILL while each
+of the others requests a claim every 10 ms. The time runs from the signal to the first response to a claim requested
+after it. The killed node is restarted before the next round. Finally, a whole cluster loses its leader under 5,000
+tasks per second.
 """
 
 from __future__ import annotations
@@ -20,15 +23,15 @@ from bench.node_group import NodeGroup, disk_directory
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 
 OWN = "bench.ledger_node"
-SNAPSHOT_EVERY_S = 60.0  # as by default
-SETTLE_S = 0.5  # probes before the kill, so that the ledger is at work when it comes
+SNAPSHOT_EVERY_S = 60.0  # the default
+SETTLE_S = 0.5  # time spent probing before the kill, so that the ledger is busy
 ANSWER_WITHIN_S = 20.0
 LOOK_EVERY_S = 0.05
 TASKS_PER_S = 5_000
 
 
 def kill_own_leader(group: NodeGroup) -> float:
-    """Seconds of silence."""
+    """Kill and restart the leader, and return for how many seconds no claim was answered."""
     leader = group.leader()
     others = [node for address, node in group.nodes.items() if address != leader]
     for node in others:
@@ -54,7 +57,7 @@ def own_silences(kills: int, directory: Path) -> list[float]:
 
 
 def task_figures(failovers: Sequence[Failover], why: str) -> dict[str, Any]:
-    """`why` there is none, if so."""
+    """Return the figures of the cluster failovers. `why` explains those that were not measured."""
 
     def seconds(name: str, target: float | None = None) -> dict[str, Any]:
         return figure([getattr(one, name) for one in failovers], "s", target, at_most=True, why=why)
@@ -71,7 +74,7 @@ def task_figures(failovers: Sequence[Failover], why: str) -> dict[str, Any]:
 
 
 def task_failovers(runs: int, directory: Path) -> tuple[list[Failover], str]:
-    """And why there are none, if a part is missing."""
+    """Return the measured failovers, or none and the reason if Kafka or Java is missing."""
     try:
         kafka_jars()
         find_java()

@@ -1,7 +1,7 @@
-"""What users of a cluster notice when the node that leads the ledger is killed under load.
+"""Measures the effect on submits and tasks when the Raft leader is killed under load.
 
-Three nodes, a real broker, two worker processes each; clients submit at a steady rate and note when each submit was answered; the handler
-notes when it ran. One clock: all processes of a machine share the monotonic one.
+Three nodes with two workers each use a real broker. Clients submit at a steady rate and record when each submit is
+answered, and the handler records when it runs. All processes share the machine's monotonic clock.
 """
 
 from __future__ import annotations
@@ -25,37 +25,37 @@ BATCH_TASKS = 50
 WARM_UP_S = 3.0
 AFTER_KILL_S = 6.0
 FINISH_WITHIN_S = 60.0
-AT_THE_KILL_S = 0.5  # tasks submitted within so long after the kill go to all partitions
+AT_THE_KILL_S = 0.5  # the tasks submitted this soon after the kill cover all partitions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failover:
-    """Times in seconds since the kill."""
+    """The result of one failover. Times are in seconds since the kill."""
 
     tasks_per_s: float  # acknowledged before the kill
     submits_answered_again_s: float
     executions_resumed_s: (
-        float  # all had run that was submitted just after the kill, also to the dead node's partitions
+        float  # until all tasks submitted just after the kill had run, including those in the dead node's partitions
     )
-    executions_pause_s: float  # the longest time after the kill in which no task ran anywhere, while some waited
+    executions_pause_s: float  # the longest period after the kill in which tasks waited but none ran
     lost: int  # acknowledged and never run
     run_twice: int  # allowed under at-least-once
 
 
 def measure(directory: Path, tasks_per_s: float) -> Failover:
     file = directory / "runs"
-    answers: list[tuple[float, float]] = []  # asked and answered moments of batches
-    asked_at: dict[int, float] = {}  # of each acknowledged task
+    answers: list[tuple[float, float]] = []  # request and response time of each batch
+    asked_at: dict[int, float] = {}  # submit time by acknowledged key
     with running_cluster(directory / "cluster", HANDLERS, None) as running:
         client = running.client
         tasks = [new_task("leave_run", (str(file),)) for _ in range(BATCH_TASKS)]
-        client.wait([one.key for one in client.submit_tasks(tasks)], timeout_s=FINISH_WITHIN_S)  # all is up
+        client.wait([one.key for one in client.submit_tasks(tasks)], timeout_s=FINISH_WITHIN_S)  # warm-up
         ends_at = time.monotonic() + WARM_UP_S + AFTER_KILL_S
 
         def submit(_due: float) -> None:
             asked = time.monotonic()
             if asked > ends_at:
-                return  # a machine that cannot keep the rate is not given the rest of the tasks
+                return  # drop the remaining tasks if the machine cannot sustain the rate
             submitted = client.submit_tasks(tasks)
             answers.append((asked, time.monotonic()))
             asked_at.update((one.key, asked) for one in submitted if one.error is None)
@@ -81,7 +81,7 @@ def judge_failover(
     killed_at: float,
     tasks_per_s: float,
 ) -> Failover:
-    """`answers`: asked and answered moments of submits; `asked_at`: of each acknowledged key; `runs`: (key, moment), each run one."""
+    """Evaluate a failover from the submits' (request, response) times and one (key, time) pair per run."""
     first_run: dict[int, float] = {}
     for key, moment in runs:
         first_run[key] = min(moment, first_run.get(key, moment))

@@ -1,7 +1,7 @@
-"""What short tasks notice of a flood of long ones, judged from what handlers noted: pure, no clock of its own.
+"""Evaluates how a flood of long tasks affects short tasks, from the handlers' records (pure).
 
-A wait runs from the submit call to the start of the handler. The work that long tasks got is counted in tasks, the parts of those under
-way too, so that a window of a few seconds can be compared with another.
+A wait runs from the submit call to the start of the handler. The progress of long tasks includes fractions of running
+tasks, so that windows of a few seconds can be compared.
 """
 
 from __future__ import annotations
@@ -16,25 +16,25 @@ from bench.moments import Event, Moment
 class Flood:
     """One run. Times in seconds since just before the flood was submitted."""
 
-    shorts: Sequence[tuple[float, float]]  # (submitted, waited), by submission
-    longs: Sequence[tuple[float, float | None]]  # (started, ended or not yet)
+    shorts: Sequence[tuple[float, float]]  # (submit time, wait), ordered by submit time
+    longs: Sequence[tuple[float, float | None]]  # (start, end), where the end is None if the task is unfinished
     longs_submitted: int
-    not_started: int  # short ones; each is taken to have waited until the end of the run
-    ended: float  # of the run: what came later was not looked at
+    not_started: int  # short tasks that never started; their wait is counted until the end of the run
+    ended: float  # end of the run; later events are ignored
 
     def waits_s(self, since: float = 0.0) -> list[float]:
-        """Sorted, of the short tasks submitted from then on."""
+        """Return the sorted waits of the short tasks that were submitted at or after `since`."""
         return sorted(wait for submitted, wait in self.shorts if submitted >= since)
 
     @property
     def long_done_at(self) -> float | None:
-        """When the last of all long tasks had ended; None while one was left."""
+        """When the last long task finished, or None if any is unfinished."""
         ends = [end for _, end in self.longs if end is not None]
         return max(ends) if ends and len(ends) >= self.longs_submitted else None
 
 
 def read_flood(moments: Iterable[Moment], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int) -> Flood:
-    """`shorts`: when each was submitted; `longs`: how many were. A task that ran twice counts as it began first."""
+    """Build a run from the short tasks' submit times and the number of long tasks. Only first starts count."""
     first: dict[tuple[Event, int], int] = {}
     for moment in moments:
         if moment.at_ns <= ended_ns:
@@ -61,9 +61,9 @@ def read_flood(moments: Iterable[Moment], *, shorts: Sequence[int], longs: int, 
 
 
 def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
-    """In tasks, from the start of the run: whole ones that ended by then, and of each under way the part that its time is of a whole one.
+    """Return how many long tasks were completed by `until`, including fractions of those still running.
 
-    What is under way is taken to last as long as those that ended, at least `typical_s`.
+    An unfinished task is assumed to take the mean time of the finished ones, but at least `typical_s`.
     """
     lasted = [end - start for start, end in flood.longs if end is not None]
     whole_s = max(typical_s, sum(lasted) / len(lasted) if lasted else 0.0)
@@ -78,7 +78,7 @@ def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
 
 
 def throughput_kept(flood: Flood, alone: Flood, *, typical_s: float) -> float:
-    """Work that long tasks got beside short ones, as a share of what they got alone in the same time, while both runs had some left."""
+    """Return the long tasks' throughput with short tasks, relative to that without, while both runs had work left."""
     ends = [flood.ended, alone.ended, flood.long_done_at, alone.long_done_at]
     until = min(end for end in ends if end is not None)
     return long_work(flood, until, typical_s=typical_s) / long_work(alone, until, typical_s=typical_s)

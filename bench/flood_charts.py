@@ -1,4 +1,4 @@
-"""Two pictures of one flood, from samples and decisions of a real run: what short tasks wait, and how large the pools are."""
+"""Draws two charts of a flood of long tasks: the waits of short tasks, and the sizes of the worker pools."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ try:
     import matplotlib
     from matplotlib.figure import Figure
 
-    matplotlib.rcParams |= {"svg.fonttype": "none", "svg.hashsalt": "quorate"}  # text as text, the same bytes again
+    matplotlib.rcParams |= {"svg.fonttype": "none", "svg.hashsalt": "quorate"}  # real text, reproducible output
 except ImportError:
     Figure = None
 
@@ -42,7 +42,7 @@ class LaneSample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
-    """What `quorate lanes` shows at one moment, in monotonic seconds. `processes`: by form, those for long tasks as "process, long"."""
+    """A snapshot of `quorate lanes`. `at_s` is monotonic. `processes` counts by form, such as "process, long"."""
 
     at_s: float
     processes: Mapping[str, int]
@@ -51,7 +51,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """A flood and what the node did meanwhile; `began_s` in monotonic seconds, as `Sample.at_s` and the moments of `reasons`."""
+    """A flood, with the node's samples and scheduling decisions. `began_s` and their times are monotonic seconds."""
 
     flood: Flood
     began_s: float
@@ -61,7 +61,7 @@ class Run:
 
 @contextlib.contextmanager
 def sampled(client: Client) -> Iterator[list[Sample]]:
-    """Samples of the first node until the block ends; one that fails is left out."""
+    """Sample the first node until the block ends, skipping samples that fail."""
     samples: list[Sample] = []
     done = threading.Event()
 
@@ -87,7 +87,7 @@ def _sample(client: Client) -> Sample:
 
 
 def reasons(client: Client) -> list[tuple[float, str, str, str]]:
-    """(monotonic seconds, subject, decision, why) of what the first node decided, as far as it is kept."""
+    """Return the first node's recent decisions as (monotonic seconds, subject, decision, reason)."""
     to_monotonic_s = time.monotonic() - time.time()
     return [
         (one.at_ms / 1000 + to_monotonic_s, one.subject, one.decision, one.why)
@@ -96,7 +96,7 @@ def reasons(client: Client) -> list[tuple[float, str, str, str]]:
 
 
 def draw_flood(run: Run, kind: str, where: Path) -> str:
-    """Returns what to tell the user."""
+    """Write both charts into `where`, and return a message for the user."""
     if Figure is None:
         return NOT_INSTALLED
     where.mkdir(parents=True, exist_ok=True)
@@ -135,7 +135,7 @@ def _pools(run: Run, kind: str) -> Any:
     upper.set_title(f"the pools meanwhile: {TITLES[kind]}", fontsize=9)
     _lines(middle, run, lambda lane: lane.running)
     middle.set_ylabel("running", fontsize=8)
-    for axes in (upper, middle):  # two beside two hundred
+    for axes in (upper, middle):  # the values range from two to two hundred
         axes.set_yscale("symlog", linthresh=FEW)
         axes.yaxis.set_major_formatter(lambda value, _: f"{value:g}")
     forms = sorted({form for sample in run.samples for form in sample.processes})
@@ -150,7 +150,7 @@ def _pools(run: Run, kind: str) -> Any:
 
 
 def _lines(axes: Any, run: Run, number: Callable[[LaneSample], int]) -> None:
-    """A line for each lane that had work at any time."""
+    """Draw a line for each lane that ever had tasks."""
     for lane, colour in LANE_COLOURS.items():
         seen = [sample.lanes.get(lane, LaneSample()) for sample in run.samples]
         if any(one.queued or one.running for one in seen):
@@ -169,7 +169,7 @@ def _moments(run: Run) -> list[float]:
 
 
 def _over_time(all_axes: Iterable[Any], run: Run) -> None:
-    """One axis of time below, and the moments at which labels changed."""
+    """Add the shared time axis, and mark the times at which labels changed."""
     changes = [
         (at_s - run.began_s, f"{subject.removeprefix('handler ')} {decision}")
         for at_s, subject, decision, _ in run.reasons

@@ -1,4 +1,4 @@
-"""The tasks of the benches of latency, delays and lanes. No lane is declared: the executor has to find out."""
+"""Handlers for the latency, delay and lane benchmarks. They declare no lane, so the executor has to learn it."""
 
 from bench.work import burn_long, note_due, note_start, sleep_long
 from quorate.executor import handler

@@ -1,6 +1,6 @@
-"""The tasks of the benches of guarantees, recovery and failover: exactly-once ones with a check that tells the truth, and the same without.
+"""Handlers for the guarantee, recovery and failover benchmarks, in exactly-once and at-least-once variants.
 
-What a task leaves behind is a record in a file: its key and the moment. The file is the outside world: a check looks the key up in it.
+A task's effect is a record in a file, with its key and the time. A check looks the key up in that file.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.executor import Context, checks, handler
 CHECK_S = 0.001
 WORK_S = 0.002
 FOREVER_S = 3_600.0
-SETTLE_S = 0.5  # how long an effect of a killed process may be on its way into the file: a system call
+SETTLE_S = 0.5  # time for the last write of a killed process to reach the file
 
 
 def leave(file: str, key: int) -> None:
@@ -25,7 +25,7 @@ def leave(file: str, key: int) -> None:
 
 
 def read_left(file: Path) -> list[tuple[int, float]]:
-    """(key, monotonic seconds) of each, in the order in which they were left."""
+    """Return (key, monotonic seconds) for each effect, in the order of writing."""
     return [(moment.number, moment.at_ns / 1e9) for moment in read_moments(file)]
 
 
@@ -35,7 +35,7 @@ def leave_run(file: str, context: Context) -> None:
 
 
 def _never_happened() -> bool:
-    """Of a task that does nothing there is nothing to find."""
+    """Report that the effect has not happened, because a no-op task has none."""
     return False
 
 
@@ -59,7 +59,7 @@ def start_once(submitted_ns: int, file: str) -> None:
 
 
 def _has_passed(gate: str, asked: str, context: Context) -> bool:
-    """The check of 1 ms: it leaves when it was asked. Nothing of a task has happened before its gate is open."""
+    """Record the time of this check, take 1 ms, and report that the effect has not happened."""
     leave(asked, context.key)
     time.sleep(CHECK_S)
     return False

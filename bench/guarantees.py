@@ -1,8 +1,10 @@
-"""What does exactly-once cost, and how soon are a dead node's claims taken over? `python -m bench.guarantees [--json] [--quick]`
+"""Measure the cost of the exactly-once guarantee, and how soon a dead node's claims are taken over.
 
-Three nodes with their broker, in rounds: a queue of tasks that do nothing is run at-least-once and exactly-once, one after the other;
-tasks of both guarantees are submitted by turns to an idle cluster, so that what the claim adds is told by neighbours in time; and a node
-is killed that holds 1,000 claims (`bench.takeover`), once one that follows and once the one that leads the ledger.
+Usage: `python -m bench.guarantees [--json] [--quick]`
+
+Each round has three parts, all on three nodes. A backlog of no-op tasks is run once with each guarantee. Tasks of both
+guarantees are submitted alternately to an idle cluster, so that their latencies differ only by the claim. Finally, a
+node that holds 1,000 claims is killed (`bench.takeover`): a follower, and in a full run also the leader.
 """
 
 from __future__ import annotations
@@ -28,9 +30,9 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.kafka_jars import BrokerError
 
 NODES = 3
-PER_S = 200  # of both guarantees together
+PER_S = 200  # for both guarantees together
 THREADS = 16
-WARM_UP_S = 6.0  # the first tasks of each partition are claimed whatever they are: until those have passed
+WARM_UP_S = 6.0  # skips the first tasks of each partition, which are claimed under any guarantee
 WARM_UP_PER_S = 1_000
 STARTERS = {"at_least_once": "start_repeatable", "exactly_once": "start_once"}
 
@@ -39,7 +41,7 @@ Values = defaultdict[str, list[float]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """`tasks`: no-ops at each guarantee. `seconds`: of the load that starts are measured with."""
+    """The size of a run: `tasks` no-op tasks per guarantee, and `seconds` of load for measuring start latency."""
 
     runs: int
     tasks: int
@@ -78,7 +80,7 @@ def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> N
 
 
 def by_turns(client: Client, stem: Path, per_s: float, seconds: float) -> dict[str, list[float]]:
-    """Sorted waits from submit call to start, of each guarantee."""
+    """Submit with both guarantees alternately, and return each one's sorted waits from submit call to start."""
     files = {name: stem.with_name(f"{stem.name}-{name}") for name in STARTERS}
     turns = itertools.cycle(STARTERS.items())
 
@@ -105,7 +107,7 @@ def measure_takeovers(plan: Plan, kafka: str, directory: Path, values: Values) -
 
 
 def figures_of(values: Values, why: str) -> dict[str, Any]:
-    """`why` nothing was measured, if so."""
+    """Return all figures. `why` explains those that were not measured."""
     bounded = {
         "exactly_once_ratio": figure(values["exactly_once_ratio"], "", 0.6, why=why),
         "claim_added_p50_ms": figure(values["claim_added_p50_ms"], "ms", 3.0, at_most=True, why=why),
@@ -133,7 +135,7 @@ def main() -> None:
         for run in range(plan.runs):
             for name, measure in parts.items():
                 if options.only in (None, name):
-                    # a broker for each part: it grows slower with every topic that it keeps
+                    # Each part gets a new broker, because a broker slows down with every topic that it keeps.
                     with bench_broker(options.directory) as kafka:
                         measure(plan, kafka, directory / f"{name}-{run}", values)
     except BrokerError as error:

@@ -1,7 +1,10 @@
-"""What does the history of tasks cost, and how fast is it searched? `python -m bench.history [--json] [--quick]`
+"""Measure the size, CPU cost and search speed of the task history.
 
-Sizes are those of the blocks that a node would store, of runs as they end at such a rate, with 70 bytes for Kafka's own record. The search
-is a node's, in a real broker: for a key that is in no block, and for an error that is in none, so that every block is opened.
+Usage: `python -m bench.history [--json] [--quick]`
+
+Sizes are those of the blocks that a node would store at each rate, plus 70 bytes of Kafka overhead. The node's search
+code runs against a real broker. It looks for a key and for an error text that do not occur; the latter opens every
+block.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from quorate.cluster.values.history_block import EndedRun, RunState, encode_bloc
 from quorate.cluster.values.topics import history_topic
 from quorate.cluster.values.views import TaskFilter
 
-KAFKA_BYTES = 70  # of a record alone in its batch
+KAFKA_BYTES = 70  # overhead of a batch with one record
 T_MS = 1_800_000_000_000
 ERROR = "ConnectionError: HTTPSConnectionPool(host='mail.example', port=443): no answer for order {}, after 30 seconds"
 SIZES = {"1_per_s": (1, False), "10_per_s": (10, False), "100_per_s": (100, False), "2000_per_s": (2000, False)}
@@ -30,14 +33,14 @@ BLOCK_RUNS = 1000
 
 
 def runs(count: int, *, are_failing: bool) -> list[EndedRun]:
-    """Of three handlers, ended within a second."""
+    """Generate `count` runs of three handlers that end within about a second."""
     chance, found, at_ms = random.Random(count), list[EndedRun](), float(T_MS)
     for number in range(count):
         at_ms += 2000 * chance.random() / count
         error = ERROR.format(chance.randrange(10**6)) if are_failing else ""
         found.append(
             EndedRun(
-                key=5_000_000 + number + chance.randrange(20),  # blocks of keys end nearly in their order
+                key=5_000_000 + number + chance.randrange(20),  # keys finish roughly in order
                 handler=chance.choice(("send_mail", "resize", "bill")),
                 kind="",
                 state=RunState.FAILED if are_failing else RunState.DONE,
@@ -57,7 +60,7 @@ def bytes_per_run(count: int, *, are_failing: bool) -> float:
 
 
 def keeping_us_per_run() -> float:
-    """Processor time to note a run and to store it in its block."""
+    """Return the CPU time to record one run and encode it in its block."""
     value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=T_MS))
     notes, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
     before = time.process_time()
@@ -68,7 +71,7 @@ def keeping_us_per_run() -> float:
 
 
 def searched_runs_per_s(kafka: str, blocks: int) -> tuple[float, float]:
-    """For a key, and for an error."""
+    """Return the search speeds for a key and for an error text."""
     prefix = f"bench{uuid.uuid4().hex[:8]}"
     ensure_topics(kafka, [history_topic(prefix)])
     producer = TaskProducer(kafka, acks="1", name="bench")

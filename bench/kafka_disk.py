@@ -1,6 +1,9 @@
-"""How much of Kafka's disk do tasks take that are done? `python -m bench.kafka_disk [--json] [--quick]`
+"""Measure how much Kafka disk space finished tasks use.
 
-A million tasks of 1 KB, then a rest: nodes delete what is done with after ten minutes, and Kafka looks for files to delete every five.
+Usage: `python -m bench.kafka_disk [--json] [--quick]`
+
+A million tasks of 1 KB are run, followed by an idle period: nodes delete finished records after ten minutes, and Kafka
+looks for files to delete every five.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ def megabytes(folder: Path) -> float:
 
 
 def measure(directory: Path, tasks: int) -> tuple[float, float]:
-    """Once all have run, and after the rest."""
+    """Return the broker's disk use in MB after all tasks have run, and again after the idle period."""
     cluster = LocalCluster(directory / "cluster", 1, ("bench.noop_handlers",))
     [node] = cluster.up()["nodes"]
     try:

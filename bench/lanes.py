@@ -1,8 +1,12 @@
-"""Do long tasks block short ones? `python -m bench.lanes [--json] [--quick]`
+"""Measure whether long tasks delay short ones.
 
-A node with two workers gets 200 tasks of a second at once, and then 10 short ones a second for 20 seconds. No handler declares a lane and
-nothing has run before: the executor has to find out what is long. Once the long tasks sleep, once they use a core. Every submit is noted,
-so that what never started counts too; then the same flood runs without short tasks, on a fresh node."""
+Usage: `python -m bench.lanes [--json] [--quick]`
+
+A new node with two workers receives 200 one-second tasks together, and then 10 short tasks per second for 20 seconds.
+No handler declares a lane, so the executor has to learn which tasks are long. The long tasks sleep in one case and use
+a core in the other. Short tasks that never start are counted too. For comparison, the same flood then runs on another
+new node without short tasks.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +32,9 @@ SHORT_PER_S = 10.0
 THREADS = 4
 SETTLED_AFTER_S = 5.0
 WARM_UP_TASKS = 200
-LAST_START_WITHIN_S = 2.0  # of the last short task; what has not started by then has waited at least so long
+LAST_START_WITHIN_S = 2.0  # how long to wait for the last short task; later starts are counted as the end of the run
 LOOK_EVERY_S = 0.02
-FLOODS = {"sleep": ("sleep_long", ""), "burn": ("burn_long", "_burn")}  # the handler; the end of its figures' names
+FLOODS = {"sleep": ("sleep_long", ""), "burn": ("burn_long", "_burn")}  # handler and figure name suffix
 
 Values = defaultdict[str, list[float]]
 
@@ -38,14 +42,14 @@ Values = defaultdict[str, list[float]]
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     runs: int
-    seconds: float  # of short tasks
+    seconds: float  # how long short tasks are submitted
 
 
 FULL, QUICK = Plan(runs=3, seconds=20.0), Plan(runs=1, seconds=7.0)
 
 
 def warm_up(directory: Path, kafka: str) -> None:
-    """A broker that has just started answers its first calls ten times slower; that is no matter of lanes."""
+    """Warm up the broker, whose first requests are ten times slower and would distort the results."""
     file = directory / "warm"
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as one:
         for _ in range(WARM_UP_TASKS):
@@ -54,7 +58,7 @@ def warm_up(directory: Path, kafka: str) -> None:
 
 
 def run_flood(client: Client, handler: str, file: Path, *, short_s: float, alone_s: float = 0.0) -> flood_charts.Run:
-    """The flood, then short tasks for `short_s`; with none of those it is watched for `alone_s`."""
+    """Submit the long tasks, then short tasks for `short_s`. If that is 0, only observe for `alone_s`."""
     shorts: list[int] = []
 
     def submit_short(_due: float) -> None:
@@ -75,7 +79,7 @@ def run_flood(client: Client, handler: str, file: Path, *, short_s: float, alone
 
 
 def await_starts(file: Path, count: int) -> None:
-    """Until all short tasks have started, or LAST_START_WITHIN_S."""
+    """Wait up to `LAST_START_WITHIN_S` for all short tasks to start."""
     deadline = time.monotonic() + LAST_START_WITHIN_S
     while time.monotonic() < deadline:
         if sum(moment.event is Event.SHORT_STARTED for moment in read_moments(file)) >= count:
@@ -84,7 +88,7 @@ def await_starts(file: Path, count: int) -> None:
 
 
 def measure(name: str, plan: Plan, directory: Path, kafka: str, values: Values) -> flood_charts.Run:
-    """Beside short tasks, then the same flood alone on a fresh node: what it has learnt must not help it."""
+    """Run a flood with short tasks, then without them on a new node that has learned no labels."""
     handler, ending = FLOODS[name]
     directory.mkdir(parents=True, exist_ok=True)
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as one:
@@ -105,7 +109,7 @@ def note_waits(flood: Flood, values: Values, ending: str) -> None:
 
 
 def own_figures(values: Values, why: str) -> dict[str, Any]:
-    """`why` a flood was not measured, if so."""
+    """Return all figures. `why` explains those that were not measured."""
     figures = {}
     for (_, end), p99_ms in zip(FLOODS.values(), (8, 15), strict=True):
         targets = {"short_wait_p50_ms": None, "short_wait_p99_ms": p99_ms, "cold_short_wait_p99_ms": 250}

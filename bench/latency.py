@@ -1,8 +1,10 @@
-"""How long from the submit call to the start of the handler? `python -m bench.latency [--json] [--quick]`
+"""Measure the latency from the submit call to the start of the handler.
 
-A real cluster with its broker, idle but for the tasks of this bench: 200 and 1,000 a second, submitted one by one at steady moments whether
-or not those before were answered. The submitter puts its moment into the task, the handler compares it with its own; one clock.
-Kafka alone takes the same load in the same rounds (`bench.bare_kafka`).
+Usage: `python -m bench.latency [--json] [--quick]`
+
+An otherwise idle cluster receives 200 and 1,000 tasks per second, submitted one by one in an open loop. Each task
+carries its submit time, which is compared with its start time on the same clock. Each round also measures Kafka alone
+under the same load (`bench.bare_kafka`).
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from bench.running_cluster import FLOOD_HANDLERS, running_cluster
 from quorate.cluster.client.client import Client
 
 RATES = (200, 1_000)
-THREADS = 16  # a submit may take this many ms at 1,000/s before it delays another
+THREADS = 16  # at 1,000 tasks per second, a submit can take this many ms before it delays another
 WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
 STARTED_WITHIN_S = 60.0
@@ -37,7 +39,7 @@ Values = defaultdict[str, list[float]]
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     runs: int
-    seconds: float  # of each rate
+    seconds: float  # per rate
     nodes: tuple[int, ...]
 
 
@@ -46,7 +48,7 @@ QUICK = Plan(runs=1, seconds=3.0, nodes=(1, 3))
 
 
 def measure_own(plan: Plan, nodes: int, directory: Path, kafka: str, values: Values) -> None:
-    """Each rate of one cluster; figures of three nodes end in `_3_nodes`."""
+    """Measure each rate on one cluster. The figures for three nodes end in `_3_nodes`."""
     ending = "" if nodes == 1 else f"_{nodes}_nodes"
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=nodes) as running:
         load(running.client, directory / "warm", WARM_UP_PER_S, WARM_UP_TASKS / WARM_UP_PER_S)
@@ -61,12 +63,12 @@ def measure_own(plan: Plan, nodes: int, directory: Path, kafka: str, values: Val
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loaded:
-    """Sorted waits until the handler started: from the submit call, and from the moment at which the call was due."""
+    """Sorted waits until the handler started, measured from the submit call and from the time that call was due."""
 
     waits_s: list[float]
     due_waits_s: list[float]
-    late_p99_ms: float  # of the submitter
-    took_p50_ms: float  # a submit
+    late_p99_ms: float  # how late the submit calls started
+    took_p50_ms: float  # duration of a submit call
 
 
 def load(client: Client, file: Path, per_s: float, seconds: float) -> Loaded:
@@ -90,12 +92,12 @@ def load(client: Client, file: Path, per_s: float, seconds: float) -> Loaded:
 
 
 def started_waits(file: Path, count: int) -> list[float]:
-    """Sorted, from submit call to start, once all have started."""
+    """Wait for all tasks to start, and return their sorted waits from submit call to start."""
     return sorted(at - called_ns / 1e9 for called_ns, at in first_starts(file, count).items())
 
 
 def first_starts(file: Path, count: int, within_s: float = STARTED_WITHIN_S) -> dict[int, float]:
-    """By the moment of the submit call, once all have started. A task that ran twice counts once, as it began first."""
+    """Wait for all tasks to start, and return each one's first start in seconds, by its submit time in ns."""
     deadline = time.monotonic() + within_s
     while True:
         first: dict[int, float] = {}
@@ -109,7 +111,7 @@ def first_starts(file: Path, count: int, within_s: float = STARTED_WITHIN_S) -> 
 
 
 def own_figures(values: Values, why: str) -> dict[str, Any]:
-    """`why` nothing was measured, if so."""
+    """Return all figures. `why` explains those that were not measured."""
     figures = {
         name: figure(values[name], "ms", why=why)
         for name in (f"kafka_{percent}_ms_{rate}" for rate in RATES for percent in ("p50", "p99"))

@@ -1,7 +1,9 @@
-"""How fast does the ledger agree, and what does a ledger cost that has run for long? `python -m bench.ledger [--json] [--quick]`
+"""Measure the ledger's throughput and latency, and the cost of a long-lived ledger.
 
-Three key services in three processes on loopback, flushing to a disk. Callers are threads of a node's own process, as in an embedding
-program. Stock pysyncobj and, where installed, etcd run in the same rounds, one after the other, nothing beside them.
+Usage: `python -m bench.ledger [--json] [--quick]`
+
+Three key services run in separate processes on loopback and flush to disk. The callers are threads of a node's own
+process, as in an application that embeds it. Each round then measures stock pysyncobj and, if it is installed, etcd.
 """
 
 from __future__ import annotations
@@ -21,10 +23,10 @@ from bench.peers import etcd
 OWN, STOCK = "bench.ledger_node", "bench.peers.stock_pysyncobj"
 SNAPSHOT_NEVER_S = 3600.0
 THREADS = 64
-MARKS_WINDOW = 8  # calls of 4096 keys on the way
+MARKS_WINDOW = 8  # calls in flight, each with 4,096 keys
 WARM_UP_S = 0.3
-SETTLE_S = 0.5  # after a start, before idleness is measured
-SNAPSHOT_EVERY_S = 2.0  # of the node whose stalls are measured
+SETTLE_S = 0.5  # pause before idle CPU use is measured
+SNAPSHOT_EVERY_S = 2.0  # while snapshot stalls are measured
 MB = 1 << 20
 
 Values = defaultdict[str, list[float]]
@@ -32,7 +34,7 @@ Values = defaultdict[str, list[float]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """How long each load runs."""
+    """The number of runs and the duration of each load."""
 
     runs: int
     claims_s: float
@@ -97,7 +99,7 @@ def _note_calls(values: Values, many: dict[str, Any], alone: dict[str, Any]) -> 
 
 
 def measure_big(plan: Plan, directory: Path, values: Values) -> None:
-    """Restart, memory, snapshot and its stall with a ledger that has run for long."""
+    """Measure the restart time, memory, snapshot size and snapshot stall of a long-lived ledger."""
     sections = big_ledger()
     group = NodeGroup(OWN, directory, str(SNAPSHOT_EVERY_S))
     for address in group.addresses:
@@ -117,7 +119,7 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
             began = time.monotonic()
             node = group.start(follower)
             node.ask("ready")
-            node.ask("claims", threads=1, seconds=0.0)  # one
+            node.ask("claims", threads=1, seconds=0.0)  # a single claim
             values["restart_s_1e9"].append(time.monotonic() - began)
             executed = node.ask("counts")["executed"]
             if executed < DENSE_KEYS + SCATTERED_KEYS:
@@ -129,7 +131,7 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
 
 
 def ratios(own: list[float], peer: list[float]) -> list[float]:
-    """Run by run, as they were interleaved."""
+    """Return the ratio within each round."""
     return [mine / other for mine, other in zip(own, peer, strict=True)]
 
 

@@ -1,4 +1,4 @@
-"""One node of the measured ledger: a KeyService whose process does what the bench asks, line by line (see node_group.py)."""
+"""One node of the ledger benchmarks: a `KeyService` process that executes the commands of `node_group.py`."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from bench.callers import closed_loop, windowed
 from quorate.consensus import ConsensusError, KeyService
 
 CLUSTER = "bench"
-BLOCK_KEYS = 1 << 20  # the largest that the ledger hands out at once
+BLOCK_KEYS = 1 << 20  # the largest block that the ledger reserves
 BATCH_KEYS = 4096
 CALL_TIMEOUT_S = 10.0
 READY_WITHIN_S = 60.0
-NODES = 3  # interleaved marks: a node that owns a third of the partitions marks every third key
-PROBE_EVERY_S = 0.01  # of the probes that find out when the ledger answers again: the error of that time
+NODES = 3  # for interleaved marks: a node that owns a third of the partitions marks every third key
+PROBE_EVERY_S = 0.01  # the resolution of the measured failover time
 
 
 class Node:
-    """One method a command."""
+    """Implements each command as a method."""
 
     def __init__(self, service: KeyService) -> None:
         self._service = service
         self._probing = threading.Event()
-        self._answers: list[tuple[float, float]] = []  # probes: asked at, answered at
+        self._answers: list[tuple[float, float]] = []  # request and response time of each probe
 
     def obey(self, command: dict[str, Any]) -> dict[str, Any]:
         do: Callable[..., dict[str, Any]] = getattr(self, command.pop("do"))
@@ -46,8 +46,8 @@ class Node:
         return {"executed": self._service.statistics().executed_count}
 
     def claims(self, threads: int, seconds: float) -> dict[str, Any]:
-        """Single claims from so many threads of this process."""
-        keys = itertools.count(self._block().start)  # `next` is one step under the GIL: no key twice
+        """Make single claims from `threads` threads for `seconds`."""
+        keys = itertools.count(self._block().start)  # `next` is atomic under the GIL, so no key is used twice
 
         def claim() -> None:
             self._service.claim([(next(keys), 0)], timeout_s=CALL_TIMEOUT_S)
@@ -58,7 +58,7 @@ class Node:
         return answered | {"calls_per_entry": answered["answered"] / max(1, entries)}
 
     def marks(self, window: int, seconds: float, interleaved: bool) -> dict[str, Any]:
-        """Batches of executed keys, `window` calls on the way."""
+        """Mark batches of keys as executed, with `window` calls in flight."""
         batches = self._batches(interleaved)
 
         def execute() -> Future[Any]:
@@ -69,7 +69,7 @@ class Node:
         return answered.as_json() | {"marks_per_s": marked / answered.elapsed_s}
 
     def probe(self) -> dict[str, Any]:
-        """From now on one claim every few milliseconds, whether or not those before were answered."""
+        """Start requesting a claim every `PROBE_EVERY_S`, without waiting for responses."""
         self._answers = []
         self._probing.set()
         threading.Thread(
@@ -78,7 +78,7 @@ class Node:
         return {}
 
     def probed(self, since: float) -> dict[str, Any]:
-        """The first answer to a probe that was asked after `since`, on the clock that all processes share; None: none yet."""
+        """Report the monotonic time of the first response to a probe sent after `since`, or None if there is none."""
         answered = [at for asked, at in list(self._answers) if asked >= since]
         return {"answered_at": min(answered, default=None)}
 
@@ -103,7 +103,7 @@ class Node:
         return self._service.reserve(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
 
     def _batches(self, interleaved: bool) -> Iterator[list[int]]:
-        """Without end; the next block is asked for while the last is used, as a node does."""
+        """Yield batches of keys forever. Like a node, reserve the next block while the current one is in use."""
         following = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
         while True:
             block = following.result(CALL_TIMEOUT_S)

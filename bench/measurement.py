@@ -1,4 +1,4 @@
-"""What every bench shares: its options; a figure (median, least and greatest of several runs); the report with machine and commit."""
+"""The options, figures and reports that all benchmarks share."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def bench_options(description: str | None) -> argparse.ArgumentParser:
 def tell(
     bench: str, runs: int, figures: Mapping[str, Any], peers: Mapping[str, Any] | None = None, *, as_json: bool
 ) -> None:
-    """For people, and with `as_json` one line for programs."""
+    """Print the figures as text and, with `as_json`, also as one line of JSON."""
     show(figures)
     for name, of_peer in (peers or {}).items():
         show(of_peer, f"{name}: ")
@@ -38,7 +38,10 @@ def tell(
 def figure(
     values: Sequence[float], unit: str, target: float | None = None, *, at_most: bool = False, why: str = ""
 ) -> dict[str, Any]:
-    """`values` of interleaved runs; none at all needs a `why`. `at_most`: the target is a bound from above, as for times and sizes."""
+    """Summarize one value per run as median, minimum and maximum.
+
+    `why` is required if there are no values. With `at_most`, the target is an upper bound, as for times and sizes.
+    """
     if not values:
         nothing = dict.fromkeys(("median", "min", "max", "met"))
         return {**nothing, "unit": unit, "target": target, "at_most": at_most, "why": why}
@@ -56,7 +59,7 @@ def figure(
 
 
 def show(figures: Mapping[str, Any], prefix: str = "") -> None:
-    """A line for each figure, for people."""
+    """Print one line per figure."""
     for name, one in figures.items():
         if one["median"] is None:
             print(f"{prefix + name:44} not measured: {one['why']}")
@@ -68,7 +71,7 @@ def show(figures: Mapping[str, Any], prefix: str = "") -> None:
 
 
 def report(bench: str, runs: int, figures: Mapping[str, Any], peers: Mapping[str, Any]) -> str:
-    """One JSON object on one line."""
+    """Return the report as one line of JSON, including the machine and the commit."""
     commit = subprocess.run(
         ["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True, timeout=10, check=False
     )

@@ -1,7 +1,6 @@
-"""What handlers leave behind for a bench: fixed records appended to one file, whole or not at all, whatever process writes them.
+"""Records task events for a benchmark, as fixed-size records that any process appends atomically to one file.
 
-One clock: all processes of a machine share the monotonic one, so
-the submitter's moment in a task's arguments may be compared with the moment at which the handler started.
+All processes share the machine's monotonic clock, so a submit time can be compared with a handler's start time.
 """
 
 from __future__ import annotations
@@ -24,8 +23,11 @@ class Event(IntEnum):
 
 
 class Moment(NamedTuple):
-    """`number`: of a long task its own; of one that ran its key; of a delayed one the moment at which it was due, in nanoseconds of the
-    wall clock, as `at_ns` then; of all others the moment of the submit call, in monotonic ones."""
+    """One event of a task.
+
+    `number` is a long task's sequence number, the key for `RAN`, a delayed task's due time, or otherwise the submit
+    time. Times are in nanoseconds: wall-clock for a delayed task, and monotonic for all others.
+    """
 
     event: Event
     number: int
@@ -33,7 +35,7 @@ class Moment(NamedTuple):
 
     @property
     def wait_s(self) -> float:
-        """From submit call, or due moment, to handler start."""
+        """The time from the submit call, or from the due time, until the handler started."""
         return (self.at_ns - self.number) / 1e9
 
 
@@ -42,7 +44,7 @@ _open_files: dict[str, int] = {}
 
 
 def note(file: str, event: Event, number: int, at_ns: int = 0) -> None:
-    """Appends now, unless it was at another moment."""
+    """Append an event to `file`. `at_ns` defaults to the current monotonic time."""
     at_ns = at_ns or time.monotonic_ns()
     if file not in _open_files:
         _open_files[file] = os.open(file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
@@ -50,7 +52,7 @@ def note(file: str, event: Event, number: int, at_ns: int = 0) -> None:
 
 
 def read_moments(file: Path) -> list[Moment]:
-    """All so far, in the order in which they were written. A record that is being written is left out."""
+    """Return the events in the order of writing, omitting an incomplete last record."""
     if not file.exists():
         return []
     data = file.read_bytes()

@@ -1,7 +1,7 @@
-"""Three node processes on loopback that obey the bench: one JSON line in, one JSON line out.
+"""Runs three ledger node processes on loopback, each answering one line of JSON per command line of JSON.
 
-Each is an embedder as any other: its threads call the key service of their own process. The same protocol drives our nodes
-(`bench.ledger_node`) and stock pysyncobj's (`bench.peers.stock_pysyncobj`), so that both run the same load.
+Each process embeds its key service and calls it from its own threads. The same protocol drives Quorate's nodes
+(`bench.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`), so both get the same load.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ STOP_WITHIN_S = 15.0
 
 
 def disk_directory(where: Path | None) -> Path:
-    """A new directory on a disk: what is flushed there costs what it costs. Raises `SystemExit` for one in memory."""
+    """Create a directory on a disk, so that flushes have a real cost. Raises `SystemExit` for a memory file system."""
     parent = (where or Path("/var/tmp")).resolve()
     mounts = [
         mount
@@ -75,13 +75,13 @@ class NodeProcess:
         return self._child.poll() is None
 
     def memory(self) -> Memory:
-        """Resident now, and the most since its start as the kernel has counted it."""
+        """Return the current and the peak resident memory."""
         lines = Path(f"/proc/{self._child.pid}/status").read_text().splitlines()
         peak = next(line for line in lines if line.startswith("VmHWM:"))
         return Memory(now_bytes=self.process.memory_info().rss, peak_bytes=int(peak.split()[1]) * 1024)
 
     def ask(self, do: str, **arguments: Any) -> dict[str, Any]:
-        """Sends a command and waits for its answer."""
+        """Send a command and wait for its response."""
         assert self._child.stdin is not None
         self._child.stdin.write(json.dumps({"do": do, **arguments}) + "\n")
         self._child.stdin.flush()
@@ -96,17 +96,17 @@ class NodeProcess:
         return answer
 
     def kill(self) -> float:
-        """SIGKILL; returns the monotonic moment at which it was sent."""
+        """Kill the process with SIGKILL, and return the monotonic time of the signal."""
         at = time.monotonic()
         self._child.send_signal(signal.SIGKILL)
         self.stop()
         return at
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Stop the process. Idempotent."""
         assert self._child.stdin is not None
         with contextlib.suppress(BrokenPipeError):
-            self._child.stdin.close()  # the node leaves at the end of its input
+            self._child.stdin.close()  # the node exits at the end of its input
         try:
             self._child.wait(STOP_WITHIN_S)
         except subprocess.TimeoutExpired:
@@ -126,7 +126,7 @@ class NodeProcess:
 
 
 class NodeGroup:
-    """`with NodeGroup(module, directory) as group`: three nodes, all ready. The directory is removed at the end."""
+    """A context manager that starts the nodes and waits until they are ready. It removes `directory` on exit."""
 
     def __init__(self, module: str, directory: Path, *words: str, nodes: int = 3) -> None:
         self._module, self.directory, self._words = module, directory, words
@@ -159,7 +159,7 @@ class NodeGroup:
         return node
 
     def leader(self, timeout_s: float = 30.0) -> str:
-        """The address that the living nodes agree on."""
+        """Wait until all running nodes agree on a running leader, and return its address."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             named = {node.ask("leader")["leader"] for node in self.nodes.values() if node.alive}
@@ -173,7 +173,7 @@ class NodeGroup:
         return next(address for address in self.addresses if address != leader and self.nodes[address].alive)
 
     def cpu_s(self) -> float:
-        """User and system time of all living nodes together."""
+        """Return the total user and system CPU time of the running nodes."""
         times = [node.process.cpu_times() for node in self.nodes.values() if node.alive]
         return float(sum(one.user + one.system for one in times))
 

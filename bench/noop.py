@@ -1,7 +1,9 @@
-"""How many tasks that do nothing run per second? `python -m bench.noop [--json] [--quick]`
+"""Measure the throughput of no-op tasks.
 
-Each round measures one after the other: a node on a queue that was filled before, three nodes on the same cores, the bare loop that no
-Python node can beat (`bench.ceiling`), the executor alone beside `concurrent.futures`, other Python task queues on a filled queue.
+Usage: `python -m bench.noop [--json] [--quick]`
+
+Each round measures one node on a backlog, the upper bound for any Python node (`bench.ceiling`), three nodes on the
+same cores, the executor alone, `concurrent.futures`, and other Python task queues on a backlog.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ def _nothing() -> None:
 
 
 def executor_tasks_per_s(count: int) -> float:
-    """Workers warm. One worker for long tasks and the reserved one on top: two processes run tasks, as in the pool beside it."""
+    """Measure a warmed-up executor. One worker plus the reserved one gives two processes, as in the process pool."""
     with alone(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
         started.tasks_per_s(WARM_TASKS)
         return started.tasks_per_s(count)
@@ -52,7 +54,7 @@ def pool_tasks_per_s(count: int) -> float:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
-    """`ceiling_tasks` are more: fewer would be measured out of what was read ahead."""
+    """The size of a run. `ceiling_tasks` is larger, because fewer would be served from prefetched records."""
 
     rounds: int
     tasks: int
@@ -69,7 +71,7 @@ QUICK = Size(rounds=1, tasks=200_000, tasks_3_nodes=150_000, ceiling_tasks=300_0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Round:
-    """`peers`: a rate, or why there is none."""
+    """The results of one round. `peers` has each other system's rate, or the reason why it was not measured."""
 
     one: Drained
     three: Drained
@@ -91,7 +93,7 @@ def measure(kafka: str, directory: Path, size: Size, *, quick: bool) -> Round:
 
 
 def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Figures and peers; a ratio is taken within its round, so that a noisy machine troubles both sides."""
+    """Return Quorate's figures and the peers'. Ratios are taken within a round, so that noise affects both sides."""
     rates = {name: [rate for one in rounds if isinstance(rate := one.peers[name], float)] for name in PEERS}
     why = {
         name: next((str(one.peers[name]) for one in rounds if isinstance(one.peers[name], str)), "") for name in PEERS
@@ -127,7 +129,7 @@ def main() -> None:
     try:
         rounds = []
         for number in range(size.rounds):
-            # a broker for each round: it grows slower with every topic that it keeps
+            # Each round gets a new broker, because a broker slows down with every topic that it keeps.
             with bench_broker(options.directory) as kafka:
                 rounds.append(measure(kafka, directory / str(number), size, quick=options.quick))
     finally:

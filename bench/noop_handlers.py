@@ -1,4 +1,4 @@
-"""The task that costs nothing: what is left is the price of running it."""
+"""No-op handlers, for measuring the overhead of running a task."""
 
 from quorate.executor import handler
 

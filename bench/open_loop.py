@@ -1,7 +1,8 @@
-"""Submits at a steady rate whether or not what was submitted has been answered. Standard library only: peers use it too.
+"""An open-loop load generator, which submits at a steady rate regardless of responses.
 
-Each thread has every n-th moment for its own, so that a call that takes long delays only those of its thread; how late the calls were is
-told beside what was measured, because a submitter that cannot keep its rate measures a lower one.
+Each thread makes every nth call, so a slow call delays only that thread's calls. The lateness of the calls is reported,
+because a submitter that falls behind measures a lower rate. Peers also use this module, so it must depend only on the
+standard library.
 """
 
 from __future__ import annotations
@@ -19,7 +20,11 @@ END_WITHIN_S = 60.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sent:
-    """`per_s`: calls that returned, by the time they took together. `late`: a call began after its moment; `took`: until it returned."""
+    """The result of a load.
+
+    `per_s` is the rate of successful calls. `late` is how long after its due time a call started, and `took` is its
+    duration.
+    """
 
     count: int
     failed: int
@@ -34,12 +39,12 @@ class Sent:
 
 
 def open_loop(submit: Callable[[float], object], *, per_s: float, seconds: float, threads: int) -> Sent:
-    """Calls `submit` `per_s` times a second, each time with the moment at which it was due; returns when the last call has returned."""
+    """Call `submit` with its due time `per_s` times per second, and wait for the last call to return."""
     count = max(1, round(per_s * seconds))
     lates: list[float] = []
     took: list[float] = []
     failures: list[str] = []
-    began = time.monotonic() + 0.05  # all threads are up by then
+    began = time.monotonic() + 0.05  # gives all threads time to start
 
     def run(first: int) -> None:
         for number in range(first, count, threads):

@@ -1,8 +1,10 @@
-"""How long from the commit to the start of a task in the outbox? `python -m bench.outbox [--json] [--quick] [--database URL]`
+"""Measure the latency from a commit to the start of its outbox task.
 
-A node with its broker, and a relay on a thread of this process. Transactions with one task each commit at random moments, so that each
-meets another part of the relay's pause. Then the relay has nothing to do for some seconds, and its processor time is read; and it is given
-many tasks at once.
+Usage: `python -m bench.outbox [--json] [--quick] [--database URL]`
+
+One node runs with a relay in a thread of this process. Transactions with one task each commit at random times, so that
+they sample the relay's whole polling interval. Then the relay's idle CPU use is measured, and finally its throughput on
+a large batch.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from quorate.outbox import Outbox
 
 TABLE = "quorate_bench_outbox"
 WARM_UP = 20
-APART_S = 0.15  # at most, between two transactions
+APART_S = 0.15  # maximum pause between two transactions
 LOOK_S = 0.01
 
 Values = defaultdict[str, list[float]]
@@ -63,7 +65,7 @@ def measure(transactions: int, idle_s: float, many: int, directory: Path, kafka:
 
 
 def one_by_one(outbox: Outbox, connection: Any, file: Path, count: int) -> tuple[list[float], list[float]]:
-    """Sorted: from the end of each commit to the start of its task, and what the submit added to the transaction."""
+    """Return the sorted latencies from commit to task start, and the sorted durations of the submit calls."""
     committed_s: dict[int, float] = {}
     took_s: list[float] = []
     for _ in range(count):

@@ -1,8 +1,10 @@
-"""What does the web page cost the nodes? `python -m bench.page [--json] [--quick]`
+"""Measure how much CPU time the web UI costs the nodes.
 
-Processor time of the threads that serve the page and its questions to other nodes, on three nodes: while nobody looks, while the first page
-is open on a resting cluster, and while it is open beside a queue that the nodes run as fast as they can. Threads are told apart by py-spy
-(`pip install -e '.[bench]'`), which needs the right to look into processes.
+Usage: `python -m bench.page [--json] [--quick]`
+
+The figures cover the threads that serve the page and its requests to other nodes, on three nodes: without a viewer,
+with the first page open on an idle cluster, and with it open while a backlog runs at full speed. Identifying the
+threads needs py-spy (`pip install -e '.[bench]'`) and permission to inspect processes.
 """
 
 from __future__ import annotations
@@ -25,14 +27,14 @@ from bench.running_cluster import Running, running_cluster
 
 FIRST_PAGE = "/live?parts=summary,cluster,history"
 OF_THE_PAGE = ("web", "asyncio", "page")
-OF_QUESTIONS = ("quorate-api",)  # of other nodes, and of the one client here, which asks nothing meanwhile
+OF_QUESTIONS = ("quorate-api",)  # they serve other nodes, and this benchmark's client, which is idle meanwhile
 SETTLED_S = 5.0
 BUSY_PER_S = 50_000
 
 
 @contextlib.contextmanager
 def looked_at(page: str) -> Iterator[None]:
-    """As a browser does it: one stream, read as it comes."""
+    """Keep the page's live stream open and read it, as a browser does."""
     connection = http.client.HTTPConnection(page.removeprefix("http://"), timeout=30)
     connection.request("GET", FIRST_PAGE)
     answer = connection.getresponse()
@@ -56,7 +58,7 @@ def looked_at(page: str) -> Iterator[None]:
 
 
 def cores_of_page(running: Running, seconds: float) -> float:
-    """Busy cores, of all nodes together."""
+    """Return how many cores the web UI keeps busy, summed over all nodes."""
     processes = [psutil.Process(int(node["pid"])) for node in running.nodes]
     began, before = time.monotonic(), Spent.now(processes)
     time.sleep(seconds)

@@ -1,7 +1,9 @@
-"""How long do tasks wait when a node leaves or joins? `python -m bench.rebalance [--json] [--quick]`
+"""Measure how long tasks wait when a node leaves or joins.
 
-Four real nodes with their broker run tasks at a steady rate. One of them is stopped as an orchestrator does it, and started again. Each
-time partitions move to other nodes; the longest wait of a task meanwhile is the pause that users feel.
+Usage: `python -m bench.rebalance [--json] [--quick]`
+
+Four nodes, of which three vote, run tasks at a steady rate. One voter is shut down gracefully and then started
+again. The figures are the longest wait of any task before and after each change.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 NODES, VOTERS = 4, 3
 RATE = 200
 WARM_S = 4.0
-BOUND_S = 30.0  # for a node to end, and to be ready
+BOUND_S = 30.0  # time for a node to stop, or to become ready
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

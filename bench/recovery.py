@@ -1,8 +1,10 @@
-"""What becomes of the work of a node that is killed in the middle of it? `python -m bench.recovery [--json] [--quick]`
+"""Measure lost and repeated tasks, and the recovery time, when a busy node is killed.
 
-2,000 tasks of 2 ms are submitted to three nodes; when a third of them has run, one node is killed with SIGKILL and started again at once.
-Effects are counted from outside: each run leaves its key in a file, which says what was lost or doubled, whatever the cluster says. Each
-round does it for at-least-once and for exactly-once tasks, and kills another node.
+Usage: `python -m bench.recovery [--json] [--quick]`
+
+Three nodes receive 2,000 tasks of 2 ms. When a third have run, one node is killed with SIGKILL and restarted
+immediately. Each run writes its key to a file, so effects are counted independently of the cluster. Every round tests
+at-least-once and exactly-once tasks, and kills a different node.
 """
 
 from __future__ import annotations
@@ -28,25 +30,25 @@ MODULES = ("bench.guarantee_handlers",)
 NODES = 3
 TASKS = 2_000
 WARM_TASKS = 600
-SHARE_BEFORE = 1 / 3  # has run when the node is killed
+SHARE_BEFORE = 1 / 3  # fraction of the tasks that run before the kill
 LOOK_EVERY_S = 0.005
 BEGUN_WITHIN_S = 30.0
-DONE_WITHIN_S = 60.0  # as the peers were given
+DONE_WITHIN_S = 60.0  # the same time that the peers were given
 FINAL = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED)
 HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovery:
-    """`all_done_s` since the kill; None: not within `DONE_WITHIN_S`."""
+    """The result of one kill. `all_done_s` counts from the kill, and is None if it exceeded `DONE_WITHIN_S`."""
 
     verdict: Verdict
     all_done_s: float | None
-    done_before: int  # had run when the node was killed
+    done_before: int  # tasks that had run before the kill
 
 
 def recover(kafka: str, directory: Path, handler: str, *, victim: int) -> Recovery:
-    """`directory` is new for each call. `victim`: which node is killed, from 0."""
+    """Run the workload and kill the node with the zero-based index `victim`. `directory` must be new."""
     effects = directory / "effects"
     with running_cluster(directory / "cluster", MODULES, kafka) as running:
         client, killed = running.client, str(running.nodes[victim]["name"])
@@ -81,18 +83,18 @@ def await_runs(effects: Path, wanted: int) -> int:
 
 
 def lost(found: Recovery) -> int:
-    """Tasks that are not executed, and those that are without an effect."""
+    """Count the tasks that were not executed, or were executed without an effect."""
     return found.verdict.lost + found.verdict.missing_effects
 
 
 def figures_of(rounds: Sequence[dict[str, Recovery]], why: str) -> dict[str, Any]:
-    """`why` nothing was measured, if so."""
+    """Return all figures. `why` explains those that were not measured."""
     repeatable, once = ([one[name] for one in rounds if name in one] for name in HANDLERS)
     late = f"not all was done within {DONE_WITHIN_S:g} s"
 
     def all_done(of: Sequence[Recovery], target: float | None = None) -> dict[str, Any]:
         seconds = [one.all_done_s for one in of if one.all_done_s is not None]
-        whole = seconds if len(seconds) == len(of) else []  # a median of the good ones only would flatter
+        whole = seconds if len(seconds) == len(of) else []  # a median of only the successful rounds would mislead
         return figure(whole, "s", target, at_most=True, why=late if of else why)
 
     return {

@@ -1,4 +1,4 @@
-"""The task that does nothing, run elsewhere: by a remote worker, and by an HTTP service, each a process of its own on this machine."""
+"""Runs no-op tasks in a remote worker or an HTTP service, each a separate process on this machine."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ END_OF_HEAD = b"\r\n\r\n"
 
 @contextmanager
 def grpc_worker(workers: int) -> Iterator[Alone]:
-    """One `quorate worker`."""
+    """Yield an executor that is served by one `quorate worker` process."""
     started = Alone(Lane.CPU_SHORT, workers=workers)
     node = f"127.0.0.1:{started.executor.listen('127.0.0.1:0')}"
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--slots", str(SLOTS)]
@@ -40,7 +40,7 @@ def grpc_worker(workers: int) -> Iterator[Alone]:
 
 @contextmanager
 def http_service(workers: int) -> Iterator[Alone]:
-    """A service that reads each request and answers at once."""
+    """Yield an executor whose handler is an HTTP service that responds immediately."""
     service = subprocess.Popen([sys.executable, "-m", "bench.remote"], stdout=subprocess.PIPE, text=True)
     try:
         assert service.stdout is not None
@@ -53,7 +53,7 @@ def http_service(workers: int) -> Iterator[Alone]:
 
 
 class _Service(asyncio.Protocol):
-    """As much of HTTP as the bench sends: small requests with a body of two bytes."""
+    """A minimal HTTP server for this benchmark's requests, which have a body of two bytes."""
 
     def __init__(self) -> None:
         self._unread = b""

@@ -1,8 +1,10 @@
-"""What does a task cost in each kind of runner? `python -m bench.runners [--json] [--quick] [--threads]`
+"""Measure the overhead of a task in each kind of runner.
 
-The executor alone, with tasks that do nothing, written in Python, Java and C, run by a remote worker, posted to an HTTP service. Each
-round takes one kind after the other: as many tasks a second as it will run, then single tasks, from offer to outcome. `--threads` shows
-whose processor time it was.
+Usage: `python -m bench.runners [--json] [--quick] [--threads]`
+
+A standalone executor runs no-op tasks in Python, Java, C, a remote worker and an HTTP service. For each kind, a round
+measures the maximum throughput, and then the latency of single tasks from offer to outcome. `--threads` breaks the CPU
+time down by thread.
 """
 
 from __future__ import annotations
@@ -26,8 +28,8 @@ from bench.remote import grpc_worker, http_service
 from quorate.executor import Form, Lane, Source
 
 HERE = Path(__file__).parent
-WORKERS = 1  # and the reserved one on top: two places in processes
-WARM_TASKS = 30_000  # the JVM compiles what runs often
+WORKERS = 1  # plus the reserved worker, which gives two slots in processes
+WARM_TASKS = 30_000  # lets the JVM compile its hot code
 SHOWN_US = 0.3
 
 
@@ -47,8 +49,11 @@ def _python(form: Form, module: str = "noop_handlers") -> Source:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """`start`: an executor whose handler `noop` runs in such runners. `target`: tasks a second. `share`: of the plan's tasks, for slower
-    ones."""
+    """A kind of runner.
+
+    `start` creates an executor whose `noop` handler uses it. `target` is in tasks per second. `share` reduces the
+    number of tasks for slow runners.
+    """
 
     start: Callable[[], AbstractContextManager[Alone]]
     target: float
@@ -83,7 +88,7 @@ Values = defaultdict[str, list[float]]
 
 
 def measure(name: str, plan: Plan, values: Values) -> None:
-    """One round of one kind."""
+    """Measure one round of one kind of runner."""
     with KINDS[name].start() as started:
         share = KINDS[name].share
         started.tasks_per_s(int(WARM_TASKS * share))
@@ -94,7 +99,7 @@ def measure(name: str, plan: Plan, values: Values) -> None:
 
 
 def show_threads(name: str, plan: Plan) -> None:
-    """Of this process by name, of runners by number."""
+    """Print the CPU time per task of each thread: by name in this process, and by ID in the runners."""
     with KINDS[name].start() as started:
         count = int(plan.tasks * KINDS[name].share)
         started.tasks_per_s(int(WARM_TASKS * KINDS[name].share))

@@ -1,4 +1,4 @@
-"""A cluster of node processes for one measurement, that has run nothing before."""
+"""Starts a new local cluster for one measurement."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FLOOD_HANDLERS = ("bench.flood_handlers",)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Running:
-    """`client` knows all nodes; `nodes` is what `quorate up` says of each."""
+    """A running cluster. `client` connects to all nodes, and `nodes` has their descriptions from `quorate up`."""
 
     cluster: LocalCluster
     client: Client

@@ -1,8 +1,9 @@
-"""Does a task cost more in a larger cluster, beside many that wait, after many, or with much in it?
+"""Measure how the cost of a task depends on cluster size, delayed tasks, ledger size and argument size.
 
-`python -m bench.scale [--json] [--quick] [--threads]`
+Usage: `python -m bench.scale [--json] [--quick] [--threads]`
 
-Real nodes on this machine, with one worker each, and their broker; three of them vote. Ratios near 1 say that the cost stays flat.
+Real nodes run on this machine with one worker each, and three of them vote. A ratio near 1 means that the cost does not
+grow.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ VOTERS = 3
 METADATA_WITHIN_S = 20.0
 TAKES_TEXT = "swallow"
 EXECUTED_KEYS = 10**8
-OF_NODES = "quorate"  # in the ledger of a node that is not embedded
+OF_NODES = "quorate"  # the cluster name in the ledger of a regular node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +51,7 @@ QUICK = Size(rounds=1, seconds=5.0, nodes=(3, 6, 12), waiting=100_000)
 
 
 def cores(pids: Sequence[int], seconds: float) -> dict[int, float]:
-    """What each of the nodes takes, with its workers."""
+    """Return how many cores each node and its workers use over `seconds`."""
     families = {pid: with_children([pid]) for pid in pids}
     before, began = {pid: cpu_s(family) for pid, family in families.items()}, time.monotonic()
     time.sleep(seconds)
@@ -107,8 +108,10 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
 
 
 def measure_alone(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
-    """A node with a new ledger, whose tasks carry little and much, beside one whose ledger knows many keys. They take short turns, as the
-    speed of a shared machine changes by more within a minute than what is looked for."""
+    """Compare the cost of small tasks on a new ledger with that of large tasks, and of a ledger with many keys.
+
+    The cases alternate in short turns, because a shared machine's speed varies more within a minute than they differ.
+    """
 
     def cost_us(running: Running, text: str) -> float:
         return cost_of_task(running, RATE, TURN_S, handler=TAKES_TEXT, arguments=(text,)).cpu_us

@@ -1,9 +1,12 @@
-"""How fast are tasks accepted? `python -m bench.submit [--json] [--quick]`
+"""Measure the throughput and latency of submits.
 
-One program submits to three nodes through the API: many at once, and one at a time while the cluster has nothing else to do. The same with
-the node in the program's own process. Each submit returns when the broker has acknowledged. While many are counted their lane is paused, so
-that running them costs nothing; `_running` is the same with the nodes running them at the same time, on the same cores. `submit_ones`: 64
-callers in one event loop, each with one task at a time, until all have run; and whose processor time that was.
+Usage: `python -m bench.submit [--json] [--quick]`
+
+One program submits to three nodes through the API, both in batches and one at a time to an idle cluster. Batches are
+also submitted to an embedded node. Every submit waits for the broker's acknowledgment. The lane is paused during the
+batches, except in the `_running` figure, where the nodes run the tasks on the same cores. `submit_ones` uses 64 callers
+in one event loop, each submitting one task at a time. It is timed until all tasks have run, and reports the CPU time of
+the callers, the nodes and the broker.
 """
 
 from __future__ import annotations
@@ -32,10 +35,10 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask
 from quorate.executor import encode_arguments
 
-EMBEDDED_TASKS = 5_000  # a call: its acknowledgements come while the rest is still encoded
+EMBEDDED_TASKS = 5_000  # per call, so that acknowledgments arrive while the rest is still being encoded
 TIMEOUT_S = 30.0
 CALLERS = 64
-QUIET_S = 1.0  # before single submits: what ran has been marked and committed
+QUIET_S = 1.0  # pause before single submits, for earlier tasks to be marked and committed
 BETWEEN_S = 0.005
 
 
@@ -53,7 +56,7 @@ QUICK = Size(rounds=3, many=40_000, ones=200, callers_s=4.0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ones:
-    """`cpu_us`: what one took, of whom."""
+    """The result of single submits. `cpu_us` is the CPU time per task of the callers, the nodes and the broker."""
 
     per_s: float
     cpu_us: Mapping[str, float]
@@ -86,7 +89,7 @@ def one_ms(client: Client, count: int) -> tuple[float, ...]:
 
 
 def ones(nodes: Running, seconds: float) -> Ones:
-    """Submitted one by one by callers that wait for each answer, and executed."""
+    """Measure concurrent callers that submit one task at a time, until all their tasks have been executed."""
     before, used_s = executed(nodes.client), cpu_s(nodes)
     began = time.monotonic()
 
@@ -111,7 +114,7 @@ def ones(nodes: Running, seconds: float) -> Ones:
 
 
 def cpu_s(nodes: Running) -> dict[str, float]:
-    """Until now. A broker that this program has not started is not counted."""
+    """Return the CPU time used so far. A broker that this program did not start is not counted."""
     own, of_nodes = psutil.Process(), with_children([int(node["pid"]) for node in nodes.nodes])
     broker = [each for each in own.children() if each not in of_nodes]
     return {"callers": processor_s([own]), "nodes": processor_s(of_nodes), "broker": processor_s(broker)}
@@ -160,7 +163,7 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
         time.sleep(QUIET_S)
         waits = one_ms(client, size.ones)
         client.pause(f"lane:{LANE}")
-        many_per_s(client, 1000)  # keys are drawn in growing blocks: the first calls wait for them
+        many_per_s(client, 1000)  # warm-up: key blocks grow gradually, and the first calls wait for them
         api = many_per_s(client, size.many)
         client.resume(f"lane:{LANE}")
         running = many_per_s(client, size.many)

@@ -1,8 +1,8 @@
 """Kill a node that holds many claims, and measure when the others start to check its tasks and when they finish them.
 
-A node claims only tasks that it can start, so the tasks are coroutines that never end. Two of the three nodes are drained
-while the third starts them all. Then the two are resumed and the third is killed. Each of its tasks is checked, which
-takes 1 ms and finds no effect, and is run again. This time it ends immediately.
+A node claims only tasks that it can start, so the tasks are coroutines that never end. Two of the three nodes are
+drained while the third starts them all. Then the two are resumed and the third is killed. Each of its tasks is checked,
+which takes 1 ms and finds no effect, and is run again. This time it ends immediately.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Takeover:
-    """Seconds since the kill: `starts_s` to the first check, `done_s` to the last mark."""
+    """The result of a takeover, in seconds since the kill: `starts_s` to the first check, `done_s` to the last mark."""
 
-    claims: int  # that the node held
+    claims: int  # held by the killed node
     starts_s: float
     done_s: float
     checked: int
 
 
 def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = False, prefix: str = "") -> Takeover:
-    """`directory` is new for each call, and so is the prefix unless one is given."""
+    """Measure one takeover. `directory` must be new; `prefix` defaults to a new one."""
     gate, asked = directory / "gate", directory / "asked"
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client

@@ -1,4 +1,4 @@
-"""What the tasks of the benches do."""
+"""The functions that the benchmarks run as tasks."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def burn_long(number: int, file: str) -> None:
 
 
 def burn(cpu_s: float) -> None:
-    """So much time of a core, however long that takes beside others."""
+    """Use `cpu_s` seconds of CPU time, however long that takes on a busy machine."""
     until = time.thread_time() + cpu_s
     while time.thread_time() < until:
         for _ in range(1000):

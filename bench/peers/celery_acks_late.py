@@ -1,4 +1,4 @@
-"""Celery with Redis, acknowledging late: the setting that promises what we promise. Runs in an environment of its own."""
+"""Celery with Redis and late acknowledgment, which matches Quorate's guarantee. Runs in its own virtual environment."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""How many tasks that do nothing have run, told by the workers without slowing them: each process keeps its count in a mapped file.
+"""Counts the runs of no-op tasks cheaply, in one memory-mapped file per worker process.
 
-Standard library only.
+This module must depend only on the standard library.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from pathlib import Path
 
 _COUNT = struct.Struct("<Q")
 _lock = threading.Lock()
-_mapped: dict[int, mmap.mmap] = {}  # by process: a forked worker takes a file of its own
+_mapped: dict[int, mmap.mmap] = {}  # by process ID, so that a forked worker gets its own file
 
 
 def count_run() -> None:
-    """The task itself."""
+    """Increment this process's counter. This is the benchmark's task."""
     with _lock:
         counts = _mapped.get(os.getpid())
         if counts is None:
@@ -33,6 +33,6 @@ def _map(file: Path) -> mmap.mmap:
 
 
 def runs(directory: Path) -> int:
-    """Of all processes together."""
+    """Return the total number of runs in all processes."""
     counts = (file.read_bytes() for file in directory.iterdir())
     return sum(_COUNT.unpack(one)[0] for one in counts if len(one) == _COUNT.size)

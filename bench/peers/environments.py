@@ -1,7 +1,6 @@
-"""What a peer needs on this machine, installed on first use below the cache directory by ordinary pip: an environment for each, and Redis.
+"""Provides a virtual environment for each peer, installed with pip in the cache directory, and a Redis server.
 
-Redis is the machine's (`redis-server`, Debian's package of that name). It keeps nothing on disk here, which is the faster way for the
-peers: what they gain by it counts against our own ratios.
+Redis must be installed (Debian's `redis-server`). It runs without persistence, which favors the peers in comparisons.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ LOOK_EVERY_S = 0.02
 
 
 class PeerMissing(Exception):
-    """A peer cannot be measured here; one sentence says why."""
+    """A peer cannot be measured on this machine. The message says why."""
 
 
 def environment(name: str, requirements: Sequence[str]) -> Path:
-    """The directory with the programs of an environment that has these packages; made on first use. Raises `PeerMissing`."""
+    """Return the `bin` directory of an environment with these packages, created on first use. Raises `PeerMissing`."""
     tag = hashlib.sha256("\n".join(requirements).encode()).hexdigest()[:8]
     directory = cache_directory() / "peers" / f"{name}-{tag}"
     if (directory / "installed").exists():
@@ -51,7 +50,7 @@ def environment(name: str, requirements: Sequence[str]) -> Path:
 
 
 def redis_server() -> Path:
-    """Raises `PeerMissing`."""
+    """Return the path of `redis-server`. Raises `PeerMissing`."""
     found = shutil.which("redis-server")
     if found is None:
         raise PeerMissing("there is no redis-server on the PATH: apt-get install redis-server")
@@ -59,7 +58,7 @@ def redis_server() -> Path:
 
 
 class Redis:
-    """`with Redis(directory) as url`: a server of this bench alone."""
+    """A context manager that runs a private Redis server and yields its URL."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

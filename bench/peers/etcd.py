@@ -1,4 +1,4 @@
-"""Three etcd processes on loopback with their defaults (each entry is flushed), and callers that put at the leader over gRPC."""
+"""Runs three etcd processes on loopback with default settings (every entry is flushed), and measures gRPC puts."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def version() -> str:
 
 
 def put_requests(value: bytes = b"1") -> Iterator[bytes]:
-    """PutRequest in protobuf, without end: field 1 the key, another each time; field 2 the value."""
+    """Yield encoded PutRequest messages forever. Field 1 is a new key each time, and field 2 is the value."""
     for number in itertools.count(time.time_ns()):
         key = b"claim/%d" % number
         yield b"\x0a" + bytes((len(key),)) + key + b"\x12" + bytes((len(value),)) + value
 
 
 class EtcdGroup:
-    """`with EtcdGroup(directory) as group`: a leader is known. The directory is removed at the end."""
+    """A context manager that starts etcd and waits for a leader. It removes `directory` on exit."""
 
     def __init__(self, directory: Path, *, nodes: int = 3) -> None:
         self.directory = directory
@@ -80,7 +80,7 @@ class EtcdGroup:
             )
 
     def leader(self) -> str:
-        """The address of the member that calls itself leader. Raises `RuntimeError`."""
+        """Return the leader's address. Raises `RuntimeError` if none is elected in time."""
         deadline = time.monotonic() + READY_WITHIN_S
         while time.monotonic() < deadline:
             for address in self.addresses:
@@ -95,7 +95,7 @@ class EtcdGroup:
 
     def stop(self) -> None:
         for process in self.processes.values():
-            process.kill()  # its data is thrown away anyway
+            process.kill()  # its data is discarded anyway
             process.wait()
         shutil.rmtree(self.directory, ignore_errors=True)
 

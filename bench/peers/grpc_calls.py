@@ -1,8 +1,8 @@
-"""The cheapest gRPC client there is: one thread, one connection, a fixed number of calls of one method always on the way.
+"""A minimal gRPC client that keeps a fixed number of calls in flight, on one thread and one connection.
 
-grpcio with 64 threads takes half a core and gets half of what etcd gives a Go client, so the peer would look slower than it is. Here a call
-is one HEADERS and one DATA frame, their bytes prepared beforehand. Answers are only counted: a stream that brought data and ended has
-succeeded, as a gRPC error ends without data. Enough for a bench on loopback, and nothing else.
+grpcio with 64 threads uses half a core and reaches half of a Go client's throughput, which would make etcd look slower
+than it is. Here a call is one precomputed HEADERS frame and one DATA frame. Responses are only counted: a stream that
+ends with data has succeeded, because gRPC errors carry none. This is suitable only for benchmarks on loopback.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0x0, 0x1, 0x4, 0x6, 0x7, 0x8
 END_STREAM, ACK, END_HEADERS = 0x1, 0x1, 0x4
 FRAME_HEADER_BYTES = 9
-WINDOW_GROWTH_BYTES = (1 << 31) - 1 - 65_535  # the most that HTTP/2 allows: answers of a whole run fit into it
+WINDOW_GROWTH_BYTES = (1 << 31) - 1 - 65_535  # the HTTP/2 maximum, enough for all responses of a run
 STALLED_AFTER_S = 10.0
 RECEIVE_BYTES = 1 << 16
 
@@ -27,7 +27,7 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def _literal(name: bytes, value: bytes) -> bytes:
-    """A header field that no table remembers, so that each call's bytes are the same (RFC 7541, 6.2.2)."""
+    """Encode a header field without indexing, so that every call has the same bytes (RFC 7541, 6.2.2)."""
     return b"\x00" + bytes((len(name),)) + name + bytes((len(value),)) + value
 
 
@@ -44,7 +44,7 @@ def _headers(authority: str, method: str) -> bytes:
 
 
 class Calls:
-    """`requests` gives the bytes of each next message. One object, one load."""
+    """A single-use load generator. `requests` yields the encoded messages."""
 
     def __init__(self, address: str, method: str, requests: Iterator[bytes]) -> None:
         host, _, port = address.rpartition(":")
@@ -64,7 +64,7 @@ class Calls:
         self._failed = 0
 
     def run(self, *, callers: int, seconds: float) -> Answered:
-        """As `bench.callers.closed_loop`: each caller sends its next call when the last is answered."""
+        """Run a closed loop like `bench.callers.closed_loop`: each response triggers the next call."""
         began = time.perf_counter()
         until = began + seconds
         for _ in range(callers):
@@ -100,7 +100,7 @@ class Calls:
             self._out.clear()
 
     def _ended_streams(self) -> Iterator[int]:
-        """Takes whole frames off what was received."""
+        """Consume the complete frames that have been received, and yield the streams that ended."""
         data, place = self._received, 0
         while len(data) - place >= FRAME_HEADER_BYTES:
             length = int.from_bytes(data[place : place + 3], "big")

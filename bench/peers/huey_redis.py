@@ -1,4 +1,4 @@
-"""Huey with Redis, worker processes. It takes a task off the queue before the run: at most once. Runs in an environment of its own."""
+"""Huey with Redis, which dequeues a task before running it (at-most-once). Runs in its own virtual environment."""
 
 from __future__ import annotations
 

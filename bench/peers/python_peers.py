@@ -1,7 +1,7 @@
-"""The Python task queues that `bench.noop` compares us with: Huey, which is as fast on a filled queue as any, and Celery with late
-acknowledgement.
+"""Measures the task queues that `bench.noop` compares with Quorate: Huey, and Celery with late acknowledgment.
 
-Each runs as its own documents say, with two worker processes on this machine, on a fresh broker that it fills before the workers start.
+Huey is among the fastest on a backlog. Each queue runs as its documentation describes, with two worker processes and a
+new broker that is filled before the workers start.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ LOOK_EVERY_S = 0.02
 FILL_WITHIN_S = 120.0
 NOTHING_HAPPENS_S = 30.0
 QUICK_SHARE = 0.3
-FROM_SHARE = 0.1  # of the tasks: until then workers may still be starting
+FROM_SHARE = 0.1  # fraction of the tasks that is not timed, because workers may still be starting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Peer:
-    """`worker`: the command of its environment. `tasks`: some five seconds of work."""
+    """Another task queue. `worker` is its worker command, and `tasks` amounts to about five seconds of work."""
 
     module: str
     requirements: tuple[str, ...]
@@ -57,7 +57,7 @@ PEERS = {
 
 
 def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:
-    """The reason instead, if the peer cannot be had here."""
+    """Return the peer's no-op throughput, or the reason why it cannot be measured here."""
     peer = PEERS[name]
     count = round(peer.tasks * (QUICK_SHARE if quick else 1.0))
     directory = disk_directory(None)
@@ -97,7 +97,7 @@ def running_worker(command: Sequence[str], environ: dict[str, str], log: Path) -
 
 
 def _watch(counts: Path, count: int, log: Path) -> Iterator[tuple[float, int]]:
-    """(moment, how many have run) until all have. Raises `PeerMissing` when nothing more happens."""
+    """Yield (time, tasks run) until all have run. Raises `PeerMissing` if progress stops."""
     last, changed_at = -1, time.monotonic()
     while last < count:
         now, done = time.monotonic(), runs(counts)
@@ -111,7 +111,7 @@ def _watch(counts: Path, count: int, log: Path) -> Iterator[tuple[float, int]]:
 
 
 def steady_rate(seen: Sequence[tuple[float, int]]) -> float:
-    """From the first tenth of the tasks to the last one."""
+    """Return the throughput, excluding the first tenth of the tasks."""
     end, count = seen[-1]
     begin, before = next(one for one in seen if one[1] >= count * FROM_SHARE)
     if end <= begin:

@@ -1,7 +1,7 @@
-"""One node of unmodified pysyncobj, driven as our nodes are (see bench/node_group.py): the same load, the same process shape.
+"""One node of unmodified pysyncobj, driven by `bench/node_group.py` with the same load as Quorate's nodes.
 
-A replicated method stands for `claim`; its journal is a file, but the library never flushes it. It sends entries at once: by default they
-leave once per period, and a caller waits for a tenth of a second.
+A replicated method stands in for `claim`. The journal is a file, but the library never flushes it. Batching is turned
+off, because by default entries are sent once per period and a caller waits for a tenth of a second.
 """
 
 from __future__ import annotations

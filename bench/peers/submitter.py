@@ -1,6 +1,6 @@
-"""Fills the queue of a peer, in the peer's environment: `python -m bench.peers.submitter bench.peers.NAME COUNT`.
+"""Fill a peer's queue. This runs in the peer's environment, so it may import only the peer and the standard library.
 
-Standard library and the peer only.
+Usage: `python -m bench.peers.submitter bench.peers.NAME COUNT`
 """
 
 from __future__ import annotations
