@@ -1,1 +1,1 @@
-"""The decisions: pure cores, tested without a clock, a thread or a broker. `node` carries them out."""
+"""The decision logic: pure cores that need no clock, thread or broker. `cluster.node` carries out the decisions."""

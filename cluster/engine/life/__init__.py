@@ -1,1 +1,1 @@
-"""The life of a task on its node, from the record that was read to the completed offset."""
+"""The lifecycle of a task on its node, from the dispatched record to the completed offset."""

@@ -1,6 +1,7 @@
-"""Claimed tasks that nothing disturbs, whole batches at a time: `task_store.py` says what they are (pure).
+"""Advances undisturbed claimed tasks (see `task_store.py`) a whole batch at a time (pure).
 
-Each step here takes what it can of a batch and returns the rest, which goes through the table of `task_life.py`.
+Each step handles the undisturbed tasks of a batch and returns the rest, which go through the transition table in
+`task_life.py`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Task
 
-_new = tuple.__new__  # what `Task._replace` does, at a fifth of its price
+_new = tuple.__new__  # five times as fast as `Task._replace`
 
 
 class Batches:
@@ -43,7 +44,7 @@ class Batches:
         return others
 
     def claimed(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> list[tuple[int, ClaimAnswer]]:
-        """`answers`: those to first claims of one session are mostly one object."""
+        """Run the tasks whose first claim succeeded, and return the others. Such tasks usually share one answer."""
         store = self._store
         session, undisturbed = store.session, store.undisturbed
         clean: set[int] = set()
@@ -108,12 +109,12 @@ class Batches:
         return [pair for pair in zip(keys, answers, strict=True) if pair[0] in wanted]
 
     def _sort(self, keys: Sequence[int], state: State) -> tuple[list[int], list[int]]:
-        """Those that are undisturbed and in `state`, and the others; each once."""
+        """Split the keys, without duplicates, into the undisturbed ones in `state` and the others."""
         states = dict(zip(keys, map(self._store.undisturbed.get, keys), strict=True))
         others = [key for key, each in states.items() if each is not state]
         return [key for key, each in states.items() if each is state] if others else list(states), others
 
 
 def distinct(answers: Sequence[ClaimAnswer]) -> dict[int, ClaimAnswer]:
-    """By identity: what is asked of an answer is asked once for all keys that share it."""
+    """Return the distinct answers by `id`, so that an answer that many keys share is examined only once."""
     return {id(answer): answer for answer in answers}

@@ -16,17 +16,18 @@ from quorate.cluster.values.records import RecordPlace
 from quorate.executor import Guarantee, Task
 from quorate.executor.retries import DEATHS
 
-HISTORY_MAX = 12  # words told to one task, for those who ask how it came to where it is
+HISTORY_MAX = 12  # events kept per task, for debugging
 SUSPECT_DEATHS = 2  # a task that was in flight during this many node deaths runs in isolation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """What is promised of a record: its handler's word, or what the submit said instead. One object serves all records that share it.
+    """The guarantee of a task, from its handler or its submit. Records with the same terms share one instance.
 
-    `is_always_checked`: also before the first run (`check_when="always"`). `settle_s`: of a check that only observes, how long the effect
-    of an attempt that has ended may still be on its way. `deaths_max`: the task is dead-lettered after this many deaths
-    of its node, the last of them in isolation.
+    Attributes:
+        is_always_checked: Whether the check also runs before the first attempt (`check_when="always"`).
+        settle_s: For a check without fencing, how long an ended attempt's effect may take to become visible.
+        deaths_max: The task is dead-lettered after this many deaths of its node, the last of them in isolation.
     """
 
     guarantee: Guarantee
@@ -64,11 +65,11 @@ class Record(NamedTuple):
 
 
 class State(enum.Enum):
-    """What a task waits for. In each there is exactly one thing under way, so that a word which fits no state is an old one."""
+    """The step that a task is waiting for. Only one step is in progress, so an event for another state is stale."""
 
     SUSPECTED = "waiting to run in isolation"  # without a claim
     CLAIMING = "claiming"
-    SETTLING = "settling"  # before a check: when it is asked
+    SETTLING = "settling"  # waiting until its check is due
     CHECKING = "checking"
     RUNNING = "running"
     STORING_RESULT = "storing its result"
@@ -81,9 +82,15 @@ class State(enum.Enum):
 
 
 class Ended(NamedTuple):
-    """How a run ended that did not succeed. `retry_after_s`: the policy of retries, asked about a FAILED or DIED one; None: no more.
-    `rule`: of that policy, under which the failure counts. `why`: there is no more, when `error` does not say it all. `classes`: of what
-    was raised. `next_arguments`: replace the task's arguments if it is retried."""
+    """The end of a run that did not succeed.
+
+    Attributes:
+        retry_after_s: For FAILED and DIED, the retry policy's delay, or None if there is no retry.
+        rule: The retry rule under which the failure counts.
+        why: The reason why there is no retry, if `error` does not explain it.
+        classes: The class names of the raised exception.
+        next_arguments: Replace the task's arguments if it is retried.
+    """
 
     key: int
     ending: Ending
@@ -97,27 +104,27 @@ class Ended(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class ClaimedTask:
-    """`attempt` and `session` name the claim that it holds or held last; attempt 0: it runs without one."""
+    """One task's state. `attempt` and `session` identify its current or last claim; attempt 0 means it has none."""
 
     record: Record
     state: State = State.CLAIMING
     attempt: int = 0
     session: int = 0
-    claims: int = 0  # attempts that this process got for the record: none of them ended with its death
-    outcome: str = ""  # of the mark that is under way, or follows the dead record that is being stored
-    asked: int = 0  # how often, in the present wait
+    claims: int = 0  # claims that this process got for the record; none of them ended with a node death
+    outcome: str = ""  # for the mark that is in progress, or that follows the dead record being stored
+    asked: int = 0  # how often the check has answered unknown since `asked_since`
     asked_since: float = 0.0
     due: float = 0.0  # while SETTLING
     error: str = ""
-    is_recovered: bool = False  # the attempt before this one ended unseen
-    is_resolved: bool = False  # an operator has said that none before this one had its effect
+    is_recovered: bool = False  # the previous attempt ended without a recorded outcome
+    is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
     is_gone: bool = False  # its partition was revoked: the next owner reads the record too
-    is_stopped: bool = False  # while RUNNING: it was told to end
-    is_claiming: bool = False  # while RUNNING: the claim of a run that began without one is under way
+    is_stopped: bool = False  # while RUNNING: `Stop` was issued
+    is_claiming: bool = False  # while RUNNING: the run started without a claim, and one is being requested
     is_unwanted: bool = False  # it is being cancelled
     is_orphaned: bool = False  # while RELEASING: the answer to this claim was lost
-    is_superseded: bool = False  # of a run without a claim: another has the key by now
-    pending: Ended | bytes | None = None  # the run ended before that claim was answered: how; bytes: a result
+    is_superseded: bool = False  # the run has no claim, and its attempt to get one was refused
+    pending: Ended | bytes | None = None  # the failure or result of a run that ended before its claim was answered
     doubles: list[Record] = field(default_factory=list)  # further records of the key
     history: deque[tuple[State, str]] = field(default_factory=lambda: deque(maxlen=HISTORY_MAX))
 
@@ -133,5 +140,5 @@ class ClaimedTask:
 
     @property
     def may_have_run(self) -> bool:
-        """An attempt before this one may have had its effect."""
+        """Whether an earlier attempt may have taken effect."""
         return self.is_recovered or self.record.after > 0

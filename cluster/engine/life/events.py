@@ -1,8 +1,7 @@
-"""What the core of claimed tasks is told. Each says when the shell may say it: that is half of the promise.
+"""The events that `TaskLife` receives. The guarantees depend on the shell sending each one only as documented.
 
-Answers of the ledger come with the keys that were asked about, in the same order. An answer that is unknown (`OutcomeUnknown`) is no
-answer: the call is repeated under its id until it is known, or asked anew when even the id is forgotten, and nothing of these keys moves
-meanwhile (`ledger_calls.py`).
+The ledger's answers come with the requested keys, in the same order. `OutcomeUnknown` produces no event: the call is
+repeated until it is answered, and its keys do not advance in the meantime (`ledger_calls.py`).
 """
 
 from __future__ import annotations
@@ -25,9 +24,14 @@ class Arrived:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Adopted:
-    """First runs without a claim that this flow is to end: they run now, or wait to. Say it when such a run ended in anything but success
-    (before `Endings`, and out of `FastPath` with all its doubles), when a record to be claimed arrives for a key that runs without one,
-    and, `is_revoked`, of all that still runs of a partition that is revoked."""
+    """Running or queued tasks that move from the fast path to `TaskLife`, without a claim so far.
+
+    Send this event:
+
+    - when such a run ends without success: before `Endings`, after removing all its records from `FastPath`;
+    - when a record that must be claimed arrives for a key that is running without a claim;
+    - with `is_revoked`, for all tasks of a revoked partition that are still running.
+    """
 
     records: Sequence[Record]
     is_revoked: bool = False
@@ -35,7 +39,7 @@ class Adopted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claimed:
-    """`doubted`: those of the held keys that the local replica shows as in doubt."""
+    """The answers to `Claim`. `doubted` are the HELD keys that the local replica shows as in doubt."""
 
     keys: Sequence[int]
     answers: Sequence[ClaimAnswer]
@@ -44,7 +48,7 @@ class Claimed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Executed:
-    """Answers to `Execute` and to `ExecuteUnclaimed`; `outcome`: what they were to be marked as."""
+    """The answers to `Execute` or `ExecuteUnclaimed`. `outcome` is the outcome that was proposed."""
 
     keys: Sequence[int]
     answers: Sequence[ExecuteAnswer]
@@ -53,7 +57,7 @@ class Executed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailAnswered:
-    """`owns`: it was this session's claim, and has ended. False: it was not, whatever the reason."""
+    """The answers to `Fail`. `owns` is true if this session held the claim, which has now ended."""
 
     keys: Sequence[int]
     owns: Sequence[bool]
@@ -67,7 +71,7 @@ class ReleaseAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoubtAnswered:
-    """`doubted`: those of `keys` that are in doubt now."""
+    """The answer to `Doubt`. `doubted` are the keys that are now in doubt."""
 
     keys: Sequence[int]
     doubted: Set[int]
@@ -75,7 +79,7 @@ class DoubtAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckAnswered:
-    """A time-out, an exception, and a check that could not be asked are UNKNOWN."""
+    """The answer to `Check`. It is UNKNOWN if the check timed out, raised an exception or could not be run."""
 
     key: int
     answer: Answer
@@ -84,7 +88,7 @@ class CheckAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Succeeded:
-    """`results`: one for each key, or none at all."""
+    """Runs that succeeded. `results` has one item per key, or is empty."""
 
     keys: Sequence[int]
     results: Sequence[bytes] = ()
@@ -92,15 +96,18 @@ class Succeeded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Endings:
-    """Runs that surely do not run any more. A thread past its time-out is reported only when it has stopped: the next attempt may begin
-    at once. RETURNED and CANCELLED are told apart by whether the run had begun."""
+    """Runs that did not succeed and have certainly stopped.
+
+    The next attempt may start immediately, so report a timed-out thread only after it has stopped. RETURNED means that
+    the run never started, and CANCELLED that it did.
+    """
 
     endings: Sequence[Ended]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kept:
-    """Kafka has what was to be stored of these keys: a result, or, acknowledged by all replicas, a retry or a dead record."""
+    """Kafka has acknowledged a result, or all in-sync replicas have acknowledged a retry or a dead record."""
 
     keys: Sequence[int]
 
@@ -114,27 +121,29 @@ class Revoked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionOpened:
-    """The node's session now: all its former ones are closed in the ledger. Said at the start too."""
+    """The node has a new session, and the ledger has closed all its earlier ones. Also sent at startup."""
 
     session: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lease:
-    """`is_held` False: the session was not renewed, and its lease ends in as much time as it takes to kill a run surely; True: renewed."""
+    """The lease was renewed, or, if `is_held` is false, has only enough time left to kill the running tasks."""
 
     is_held: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stopping:
-    """The node stops: nothing begins any more; what runs may end, what has not begun is given back."""
+    """The node is stopping. Running tasks may finish, and tasks that have not started are given back."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unwanted:
-    """All keys that are being cancelled, each time they change; before the node says that it has looked whether it has them in hand. Their
-    the shell interrupts the runs."""
+    """All keys that are being cancelled. The shell itself interrupts their runs.
+
+    Send this event on every change, before the node acknowledges the cancellation.
+    """
 
     keys: Container[int]
 
@@ -148,7 +157,7 @@ class FastPathBusy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
-    """`next_due` has come."""
+    """The time that `TaskLife.next_due` returned has been reached."""
 
 
 Event = (

@@ -46,19 +46,19 @@ from quorate.cluster.values.envelope import Envelope, decode_envelope
 from quorate.cluster.values.records import RecordPlace, Source
 from quorate.executor import Task
 
-_task = tuple.__new__  # (Task, fields): what Task._make does, at half the price
-Entry = tuple[RecordPlace, int, bytes]  # where it was read, its offset, its bytes
+_task = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
+Entry = tuple[RecordPlace, int, bytes]  # a record's origin, offset and value
 
 
 class FastPath:
-    """All tasks that this node has read and not completed, by key. Bounded by what is dispatched."""
+    """The tasks in flight on the fast path, by key. Their number is bounded by what is dispatched."""
 
     def __init__(self) -> None:
         self._running: dict[int, Entry] = {}
-        self._ended: dict[int, Entry] = {}  # not to run any more: a produce or a mark is on its way
+        self._ended: dict[int, Entry] = {}  # tasks that wait only for a Kafka write or a mark
         self._after_store: dict[int, str] = {}  # the outcome to mark
-        self._doubles: dict[int, list[Entry]] = {}  # further records of keys in flight, of other attempts maybe
-        self.held_bytes = 0  # of records
+        self._doubles: dict[int, list[Entry]] = {}  # further records of keys in flight, possibly of other attempts
+        self.held_bytes = 0  # the total size of the records
 
     def __len__(self) -> int:
         return len(self._running) + len(self._ended)
@@ -70,11 +70,11 @@ class FastPath:
         return key in self._running
 
     def running(self) -> list[int]:
-        """Keys that run or wait to, longest first. Any thread: one atomic copy."""
+        """Return the running and queued keys, oldest first. The copy is atomic, so any thread may call this."""
         return list(self._running)
 
     def record(self, key: int) -> tuple[RecordPlace, bytes, Envelope] | None:
-        """Of a task that runs, or waits to."""
+        """Return the origin, value and envelope of a running or queued task, or None."""
         entry = self._running.get(key)
         return None if entry is None else (entry[0], entry[2], decode_envelope(entry[2]))
 
@@ -83,7 +83,7 @@ class FastPath:
         return None if entry is None else entry[0]
 
     def values(self, keys: Iterable[int]) -> tuple[list[int], list[bytes]]:
-        """Records of those that are here, beside their keys."""
+        """Return those of the keys that are in flight, and their record values."""
         entries = [(key, self._running.get(key) or self._ended.get(key)) for key in keys]
         found = [(key, entry[2]) for key, entry in entries if entry is not None]
         return [key for key, _ in found], [value for _, value in found]
@@ -93,11 +93,11 @@ class FastPath:
         return [key for key, entry in (self._running | self._ended).items() if entry[0].origin == origin]
 
     def is_becoming_final(self, key: int) -> bool:
-        """A mark of it is on its way, or waits for what is stored first."""
+        """Return whether the task's mark is in progress, or waits only for a Kafka write."""
         return key in self._ended
 
     def give_up(self, key: int) -> list[Entry]:
-        """Its record and all further ones, of a key that runs or waits to: from here on they are another's. Empty if it does not."""
+        """Remove a running or queued task, and return all its records to the caller. Return [] for any other key."""
         entry = self._running.pop(key, None)
         if entry is None:
             return []
@@ -105,7 +105,7 @@ class FastPath:
         return [entry, *self._pop_doubles(key)]
 
     def add_double(self, key: int, entry: Entry) -> None:
-        """A further record of a key in flight."""
+        """Keep a further record of a key in flight."""
         self.held_bytes += len(entry[2])
         self._doubles.setdefault(key, []).append(entry)
 
@@ -122,7 +122,7 @@ class FastPath:
                 return self._done(event)
             case Marked():
                 return self._complete(event.keys)
-            case Overtaken(keys=keys, outcome=outcome):  # under the present session the mark counts
+            case Overtaken(keys=keys, outcome=outcome):  # the mark is valid under the current session
                 return [Mark(keys=keys, outcome=outcome)]
             case Ran():
                 return self._ran(event)
@@ -185,7 +185,7 @@ class FastPath:
     def _done(self, event: Done) -> list[Instruction]:
         keys, results = event.keys, event.results
         entries = list(map(self._running.pop, keys, repeat(None)))
-        if None in entries:  # a second answer for a run that has ended: the first one counts
+        if None in entries:  # ignore a second outcome for a run that has already ended
             known = [place for place, entry in enumerate(entries) if entry is not None]
             keys, results = [keys[place] for place in known], [results[place] for place in known if results]
             entries = [entries[place] for place in known]

@@ -1,7 +1,7 @@
-"""What happens to tasks between Kafka and the executor, and what is to be done about it: events and instructions of `fast_path.py`.
+"""The events and instructions of the fast path (`fast_path.py`).
 
-They carry columns, not single tasks, so that a task costs a few dictionary steps: at 100,000 a second an object for each step of each
-task is more than the whole budget. What is rare (failures, deaths, purges) goes key by key.
+They carry batches as columns, so a task costs only a few dictionary operations. At 100,000 tasks per second, one object
+per task and step would exceed the whole time budget. Rare cases, such as failures and purges, are handled key by key.
 """
 
 from __future__ import annotations
@@ -20,33 +20,32 @@ LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))
 
 
 class Ending(enum.Enum):
-    """How a run ended that did not simply succeed, in the words that decide what happens next. FAILED and DIED are for claimed tasks: a
-    first run without a claim that ends so becomes one."""
+    """How a run ended without success. A fast-path task that ends as FAILED, DIED or MISSING moves to `TaskLife`."""
 
     FAILED = "failed"
     CANCELLED = "cancelled"
-    DIED = "died"  # its worker died while it ran: as FAILED
-    LOST = "lost"  # it may have run, its answer was lost: run again, uncounted
-    RETURNED = "returned"  # never started: dispatched again, uncounted
+    DIED = "died"  # its worker died during the run; handled like FAILED
+    LOST = "lost"  # it may have run, but its outcome was lost; a rerun uses no attempt
+    RETURNED = "returned"  # never started: dispatched again without using an attempt
     MISSING = "missing"  # never started: its handler is not on this node
-    EXPIRED = "expired"  # never started, and never to be
+    EXPIRED = "expired"  # never started, and never will
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drop:
-    """Not at all: marked so, then completed."""
+    """Do not run the task: mark it with `outcome`, then complete its offset."""
 
     outcome: str = "cancelled"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bury:
-    """It can never run: stored as dead, marked so, then completed."""
+    """The task can never run: dead-letter it, mark it as dead, then complete its offset."""
 
     reason: str
 
 
-Way = Drop | Bury  # of a record that does not simply run
+Way = Drop | Bury  # what to do with a record instead of running it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +69,7 @@ class Delivered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Undecodable:
-    """A record that is no task. Its bytes go to `.dead`; no key is marked, as the key may be another task's."""
+    """A record that is not a valid task. It is dead-lettered without a mark, as its key may belong to another task."""
 
     raw_key: bytes
     value: bytes
@@ -81,7 +80,7 @@ class Undecodable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Done:
-    """Runs that succeeded. `results`: one for each key, or none at all."""
+    """Runs that succeeded. `results` has one item per key, or is empty."""
 
     keys: Sequence[int]
     results: Sequence[bytes] = ()
@@ -97,7 +96,7 @@ class Ran:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stored:
-    """Kafka acknowledged what was to be stored of these keys: results, or a dead record."""
+    """Kafka has acknowledged the results or dead records of these keys."""
 
     keys: Sequence[int]
 
@@ -109,7 +108,7 @@ class Marked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overtaken:
-    """Not marked: their session was closed, and another one has claimed them since."""
+    """The keys were not marked, because their session was closed and another session has since claimed them."""
 
     keys: Sequence[int]
     outcome: str
@@ -120,14 +119,14 @@ Event = Delivered | Undecodable | Done | Ran | Stored | Marked | Overtaken
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """The number of each task, `seq`, is its key: a key never runs twice at the same time on one node."""
+    """Run these tasks. Each task's `seq` is its key, because a node never runs a key twice concurrently."""
 
     tasks: Sequence[Task]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreResults:
-    """Duty: report `Stored` only after the broker's acknowledgement; try again until then."""
+    """Write the results, retrying until Kafka acknowledges them, and then report `Stored`."""
 
     keys: Sequence[int]
     results: Sequence[bytes]
@@ -135,7 +134,11 @@ class StoreResults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreDead:
-    """Duty as `StoreResults`. Without a key there is nothing to mark: `complete` that offset once stored. `queue`: that of a task."""
+    """Write a dead record, retrying until Kafka acknowledges it, and then report `Stored`.
+
+    If the record is not a task, `key` and `queue` are None. There is then nothing to mark, so carry out `complete`
+    instead.
+    """
 
     key: int | None
     raw_key: bytes
@@ -147,7 +150,7 @@ class StoreDead:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mark:
-    """Duty: report `Marked` only when the marks are committed by majority, or `Overtaken`; propose again until then."""
+    """Propose the marks until a quorum has committed them, and then report `Marked` or `Overtaken`."""
 
     keys: Sequence[int]
     outcome: str
@@ -155,7 +158,7 @@ class Mark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Complete:
-    """Nothing depends on these records any more. Only the assignment or loan that delivered them may complete them."""
+    """Complete these offsets. Only the assignment or loan that delivered the records may complete them."""
 
     place: RecordPlace
     offsets: Sequence[int]
@@ -163,7 +166,7 @@ class Complete:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GiveBack:
-    """These records are unfinished, and nothing of them is under way here. They are to be dispatched again."""
+    """Dispatch these unfinished records again. This node has nothing in progress for them."""
 
     place: RecordPlace
     offsets: Sequence[int]

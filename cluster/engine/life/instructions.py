@@ -1,8 +1,8 @@
-"""What the core of claimed tasks wants done. The duties stand on the types: they are the other half of the promise.
+"""The instructions that `TaskLife` returns. The guarantees depend on the shell carrying each one out as documented.
 
-Each instruction is answered by one event, named in its text, for each of its keys. Until that event the core does nothing with the key,
-so a duty that is never fulfilled costs progress, never a promise. Instructions may be gathered over many events and sent together, as long
-as those of one key keep their order.
+The shell answers an instruction with the event that its docstring names, for each of its keys. The core does nothing
+with a key until then, so an unanswered instruction stalls the task but cannot violate a guarantee. Instructions from
+several events may be batched, as long as those of each key stay in order.
 """
 
 from __future__ import annotations
@@ -21,19 +21,25 @@ Pair = tuple[int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """(key, after) -> `Claimed`. Duty: `claim_future`, repeated by its id until the answer is known; refused because the session was
-    closed: asked again in the next one. When the id is forgotten, a new call finds the claim of the first *held* by its own session: it
-    never began, and is released."""
+    """Claim these `(key, after)` pairs, and answer with `Claimed`.
+
+    Repeat the call under its ID until the answer is known. If the session was closed, call again in the next session.
+    If the ledger has forgotten the ID, a new call finds the key HELD by this session. That attempt never started, and
+    the core releases it.
+    """
 
     pairs: Sequence[Pair]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """-> `Succeeded` or `Endings`. Duty: no runner begins one after the lease of `session` may have ended, then it is RETURNED: the batch
-    carries that time, and the runner looks at its clock last of all. When the node has another session by now, that time is long past,
-    whatever the lease of the new one. The runner of one ends itself at that time when it hears nothing from its node. Outcomes leave the
-    runner one by one, at once: what was written outlives the writer."""
+    """Run these tasks, and answer with `Succeeded` or `Endings`.
+
+    No task may start after the lease of `session` may have ended; it is RETURNED instead. The batch carries that
+    deadline, and the runner checks its clock immediately before each start. If the node has a new session by now, the
+    deadline counts as passed, whatever the new lease. A runner that has lost contact with its node exits at the
+    deadline. Runners send each outcome immediately, so that it survives their death.
+    """
 
     tasks: Sequence[Task]
     session: int
@@ -41,23 +47,29 @@ class Run:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """-> `CheckAnswered`. Duty: asked in a runner, with a time limit; whatever goes wrong with it is UNKNOWN. The attempt is the
-    claim's own: those before it are in question. `seq` is the key here; `key` may be that of a dead task that is done anew."""
+    """Run the checks of these tasks in a runner, with a timeout, and answer with `CheckAnswered`.
+
+    Any failure of a check is UNKNOWN. A task's `attempt` is that of the current claim, and the check concerns the
+    earlier attempts. `seq` is the claimed key, whereas `key` may be that of the dead task that is being retried.
+    """
 
     tasks: Sequence[Task]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
-    """Runs of claims that are lost, or may be at any moment. Duty: taken back if not begun, else cancelled and soon killed; surely ended
-    before the lease of their session. Ends in `Succeeded` or `Endings` as any run: a success that was faster is a late answer."""
+    """Stop runs whose claims are lost or about to be, and answer with `Succeeded` or `Endings` as usual.
+
+    Withdraw a run that has not started. Otherwise cancel it and kill it soon after, so that it ends before its
+    session's lease. A run that succeeds first is reported as a success.
+    """
 
     keys: Sequence[int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreResults:
-    """-> `Kept`, after Kafka's acknowledgement; tried again until then."""
+    """Write the results, retrying until Kafka acknowledges them, and answer with `Kept`."""
 
     keys: Sequence[int]
     results: Sequence[bytes]
@@ -65,10 +77,13 @@ class StoreResults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreRetry:
-    """-> `Kept`, after **all** replicas acknowledged it; tried again until then. Duty: a copy of the record with `after` = `attempt`,
-    due in `after_s`, the attempt added to its history, and counted under `rule`, or as `uncounted` unless `is_counted`. Only then the
-    ledger hears `fail`: the other way round a death in between loses the task. `deaths`: the copy is read with this
-    `Record.deaths`, whatever the record had before."""
+    """Write the record of the next attempt, retrying until all in-sync replicas have it, and answer with `Kept`.
+
+    The record is a copy with `after` set to `attempt`, due in `after_s`, and with this attempt added to its history.
+    The failure counts under `rule` if `is_counted`, and as `uncounted` otherwise. `deaths` replaces `Record.deaths`.
+
+    `Fail` follows only after `Kept`. In the opposite order, a crash between the two would lose the task.
+    """
 
     key: int
     attempt: int
@@ -82,8 +97,11 @@ class StoreRetry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreDead:
-    """-> `Kept`, after all replicas acknowledged it. Duty: the record with its whole history, this attempt with its `error` included, to
-    `.dead`. `classes`: of what was raised. `outcome`: what the key will be marked as."""
+    """Write the task to the dead-letter topic, and answer with `Kept` once all in-sync replicas have it.
+
+    The record has the task's whole history, including this attempt and its `error`. `classes` are the class names of
+    the raised exception, and `outcome` is the outcome with which the key will be marked.
+    """
 
     key: int
     attempt: int
@@ -95,8 +113,10 @@ class StoreDead:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Execute:
-    """(key, attempt) -> `Executed`. Duty: proposed again until it is committed by majority, also under a later session of this node: the
-    attempt names the claim."""
+    """Mark these `(key, attempt)` pairs, and answer with `Executed`.
+
+    Propose the marks until a quorum commits them. The attempt identifies the claim, so a later session may do so.
+    """
 
     pairs: Sequence[Pair]
     outcome: str
@@ -104,7 +124,7 @@ class Execute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExecuteUnclaimed:
-    """Keys of runs without a claim -> `Executed`. Duty as `Execute`."""
+    """Like `Execute`, for tasks that ran without a claim."""
 
     keys: Sequence[int]
     outcome: str
@@ -112,22 +132,26 @@ class ExecuteUnclaimed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fail:
-    """(key, attempt) -> `FailAnswered`. Duty: repeated by its id until the answer is known, or asked anew: what has been done is answered
-    False then, and the claim that follows tells so. Refused because the session was closed: asked in the next one."""
+    """End the claims of these failed `(key, attempt)` pairs, and answer with `FailAnswered`.
+
+    Repeat the call under its ID until the answer is known, or make a new call. A new call returns False for a claim
+    that has already ended, and the core then claims the key again to learn its state. If the session was closed, call
+    again in the next session.
+    """
 
     pairs: Sequence[Pair]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
-    """(key, attempt), never begun -> `ReleaseAnswered`. Duty as `Fail`."""
+    """Release `(key, attempt)` claims that never started, and answer with `ReleaseAnswered`. Repeat like `Fail`."""
 
     pairs: Sequence[Pair]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Doubt:
-    """-> `DoubtAnswered`. Duty as `Fail`. `why`: what its check said last, for the operator."""
+    """Put a task in doubt, and answer with `DoubtAnswered`. Repeat like `Fail`. `why` is the check's last message."""
 
     key: int
     why: str
@@ -152,7 +176,7 @@ Instruction = (
 
 
 class Gathered:
-    """Instructions of one event, many keys in each. The order among them does not matter: no key stands in two."""
+    """Batches the instructions for one event. No key appears in two of them, so their order does not matter."""
 
     __slots__ = (
         "checks",
@@ -182,7 +206,7 @@ class Gathered:
         self.single: list[StoreRetry | StoreDead | Doubt | GiveBack] = []
 
     def instructions(self, session: int) -> list[Instruction]:
-        """`session`: the present one. Only under it tasks are run."""
+        """Return the batched instructions. `session` is the current session, under which all runs start."""
         out: list[Instruction] = list(self.single)
         if self.stops:
             out.append(Stop(keys=self.stops))

@@ -23,17 +23,17 @@ from quorate.cluster.engine.life.instructions import Claim, Doubt, Execute, Exec
 from quorate.consensus import Claim as Entry
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError, ExecuteAnswer, OutcomeUnknown
 
-CALL_KEYS_MAX = 4096  # what one operation of the ledger takes
-CALLS_IN_FLIGHT_MAX = 4  # of each sort
+CALL_KEYS_MAX = 4096  # the limit of one ledger operation
+CALLS_IN_FLIGHT_MAX = 4  # per `Queue`
 GATHER_S = 0.010
 UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
-AGAIN_S = 0.2  # after a call that got no answer
+AGAIN_S = 0.2  # the delay before an unanswered call is repeated
 
 Asked = Claim | Release | Fail | Execute | ExecuteUnclaimed | Doubt
 
 
 class Ledger(Protocol):
-    """What is needed of `KeyService`."""
+    """The part of `KeyService` that this module uses."""
 
     def claim_future(self, pairs: Sequence[Pair]) -> Future[list[ClaimAnswer]]: ...
     def release_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
@@ -55,7 +55,7 @@ class CallKind(enum.StrEnum):  # hashed in C
 
 AT_ONCE = (CallKind.CLAIM, CallKind.RELEASE)
 OF_KEYS = (CallKind.EXECUTE_UNCLAIMED, CallKind.DOUBT)
-Queue = tuple[CallKind, str]  # and the outcome, or why
+Queue = tuple[CallKind, str]  # the string is the outcome of a mark, or the reason for a doubt
 _PLAIN_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
 
 
@@ -105,7 +105,7 @@ class LedgerCalls:
                 assert_never(instruction)
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        """Until `send` has something to do, or answers that wake no thread are looked for."""
+        """Return how long the caller may sleep before it must call `send`, or poll `events` for answers."""
         if not (self._open or self._gathered or self._again):
             return longest_s
         if self._open:
@@ -128,7 +128,7 @@ class LedgerCalls:
                 self._send(queue, now)
 
     def events(self, now: float) -> list[Event]:
-        """What was answered since the last call. Raises what no caller of the ledger expects."""
+        """Return the events for the answers that have arrived. Re-raises any error that is not a `ConsensusError`."""
         events: list[Event] = []
         if not self._answered:
             return events
@@ -219,7 +219,7 @@ class LedgerCalls:
                 assert_never(sort)
 
     def _doubted(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> set[int]:
-        """Few are held. The replica that answered is this node's own, so it shows at least what the answer was made from."""
+        """Return the HELD keys that are in doubt. The local replica gave the answers, so it is at least as recent."""
         held = [key for key, answer in zip(keys, answers, strict=True) if answer.kind is ClaimKind.HELD]
         entries = [entry for entry in map(self._ledger.claim_of, held) if entry is not None]
         return {entry.key for entry in entries if entry.state is ClaimState.IN_DOUBT}

@@ -1,9 +1,11 @@
-"""A run that failed, as it stands in Kafka: a copy of the record for its next attempt, or all its attempts for the dead record (pure).
+"""Builds the retry record and the attempt history of a failed run (pure).
 
-The copy has `after` = the attempt that failed, the failures counted by rule, how many attempts count as no failure, and the history:
-attempts, times, nodes, errors. It goes to a delay tier. Only when all replicas have it does the ledger hear of the failure, and the record
-that it replaces completes: so a retry waits in Kafka, whatever happens to nodes. The policy is the handler's, as
-this node's workers declared it; a handler that is not known here has the default, as another node or a newer worker may know it.
+A retry record is a copy of the task for a delay tier. It has `after` set to the failed attempt, the failure counts by
+rule, the number of uncounted attempts, and the history. The failure is reported to the ledger and the original offset
+is completed only after all in-sync replicas have the copy, so a retry survives any node failure.
+
+The retry policy is the one that this node's workers declared for the handler. An unknown handler gets the default
+policy, because another node or a newer worker may have it.
 """
 
 from __future__ import annotations
@@ -20,15 +22,15 @@ from quorate.cluster.values.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
 from quorate.executor.retries import FREE_RULES, OF_DEATHS
 
-HISTORY = "history"  # options of an envelope: [attempt, at_ms, node, error] each
-UNCOUNTED = "uncounted"  # attempts whose end is unknown
-NODE_DEATHS = "node_deaths"  # of a task that is suspected of killing its node
-PROMISED = "promised"  # the guarantee under which they ran
+HISTORY = "history"  # envelope option: a list of [attempt, at_ms, node, error]
+UNCOUNTED = "uncounted"  # the number of attempts that do not count against the retry limit
+NODE_DEATHS = "node_deaths"  # counted for a task that is suspected of killing its node
+PROMISED = "promised"  # the guarantee under which the earlier attempts ran
 ATTEMPTS_KEPT_MAX = 20  # the first and the newest; FAILURES counts all
-ERROR_BYTES_MAX = 500  # in a history; a dead record has the last one in full
+ERROR_BYTES_MAX = 500  # per history entry; a dead record has the last error in full
 NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
-MORE_BYTES_MAX = 32_000  # what history and counts may add to a record, so that all stays below the size of a message
+MORE_BYTES_MAX = 32_000  # how much the history and counts may add to a record within Kafka's message size limit
 UNKNOWN = Retry()
 
 
@@ -55,7 +57,7 @@ class NextAttempt(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """`after_s` None: no further attempt, `reason` says why. `rule`: under which the failure counts."""
+    """The retry delay and the `rule` under which the failure counts, or `after_s=None` and the `reason` to give up."""
 
     after_s: float | None
     rule: str = ""
@@ -63,14 +65,14 @@ class Verdict:
 
 
 class Retrying:
-    """`random()`: from 0 to 1."""
+    """Applies the handlers' retry policies. `random()` returns a number between 0 and 1, for jitter."""
 
     def __init__(self, prefix: str, *, handlers: Mapping[str, Handler], node: str, random: Callable[[], float]) -> None:
         self.prefix, self._handlers = prefix, handlers
         self._node, self._random = cut(node, NODE_BYTES_MAX), random
 
     def judge(self, envelope: Envelope, fault: Fault, error: str) -> Verdict:
-        """Whether a task that failed now runs again. `error`: in full."""
+        """Decide whether a failed task is retried. `error` is the full error text."""
         handler = self._handlers.get(envelope.handler)
         policy = UNKNOWN if handler is None else handler.retry
         decision = decide(policy, fault, failures_of(envelope), self._random)
@@ -80,7 +82,7 @@ class Retrying:
         return Verdict(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
 
     def attempts(self, envelope: Envelope, attempt: int, error: str, now_ms: int) -> list[Attempt]:
-        """The history of the record and this attempt, bounded. Of `error` the first line is the short form."""
+        """Return the record's bounded history with this attempt added. Only the first line of `error` is kept."""
         first_line = cut(error.partition("\n")[0], ERROR_BYTES_MAX)
         attempts = [*history_of(envelope), Attempt(attempt, now_ms, self._node, first_line)]
         if len(attempts) > ATTEMPTS_KEPT_MAX:
@@ -100,8 +102,11 @@ class Retrying:
         next_arguments: bytes | None = None,
         deaths: int = 0,
     ) -> NextAttempt:
-        """The record of the attempt after this one, for the tier on which it waits. `rule` None: it counts as no failure. All other
-        options stay, and its queue. `deaths` replaces the count of node deaths: any other end of a run clears it."""
+        """Return the record of the next attempt and its delay tier. The queue and all other options are kept.
+
+        If `rule` is None, the attempt does not count as a failure. `deaths` replaces the count of node deaths, so a run
+        that ends in any other way resets it.
+        """
         attempts = self.attempts(envelope, attempt, error, now_ms)
         options: dict[str, Any] = {**envelope.options, HISTORY: [list(each) for each in attempts]}
         options.pop(NODE_DEATHS, None)
@@ -126,13 +131,13 @@ def history_of(envelope: Envelope) -> tuple[Attempt, ...]:
 
 
 def last_error(envelope: Envelope) -> str:
-    """Of the attempt before this one, "" if there was none."""
+    """Return the error of the previous attempt, or "" if there was none."""
     attempts = history_of(envelope)
     return attempts[-1].error if attempts else ""
 
 
 def failures_of(envelope: Envelope) -> dict[str, int]:
-    """By rule; what is no count is left out."""
+    """Return the failure counts by retry rule, ignoring malformed entries."""
     found = envelope.options.get(FAILURES)
     if not isinstance(found, dict):
         return {}
@@ -140,7 +145,7 @@ def failures_of(envelope: Envelope) -> dict[str, int]:
 
 
 def answered_of(options: Mapping[str, Any]) -> int:
-    """Attempts that failed, and surely did not end their process."""
+    """Return the number of failed attempts that certainly did not kill their process."""
     found = options.get(FAILURES)
     if not isinstance(found, dict):
         return 0
@@ -158,6 +163,6 @@ def deaths_of(options: Mapping[str, Any]) -> int:
 
 
 def cut(text: str, bytes_max: int) -> str:
-    """The beginning of it, as so many bytes hold."""
+    """Truncate the text to at most `bytes_max` bytes of UTF-8."""
     raw = text.encode("utf-8", "replace")
     return text if len(raw) <= bytes_max else raw[:bytes_max].decode("utf-8", "ignore")

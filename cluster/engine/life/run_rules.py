@@ -1,8 +1,8 @@
-"""Before and after a run: whether a claimed task may begin, and what follows from how it ended. **Here is decided what happens when a node
-died between an effect and its mark** (pure).
+"""Decides whether a claimed task may start, and what follows from the end of its run (pure).
 
-Under a claim of the present session there are three ways to begin: at once, after a check, or not at all. However a run ended, it runs no
-more: that is known before anything here is called, so the next attempt may begin as soon as the ledger gives it out.
+This includes the recovery of a task whose node died between the effect and the mark. Under a claim of the current
+session, a task starts immediately, after a check, or not at all. A run is reported as ended only once it has stopped,
+so the next attempt may start as soon as the ledger grants it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class RunRules:
         self._store, self._steps = store, steps
 
     def begin(self, task: ClaimedTask) -> None:
-        """The claim is this task's."""
+        """Run, check or abandon a task whose claim has just been granted."""
         terms, steps, may_have_run = task.record.terms, self._steps, task.may_have_run
         is_unknown = task.key < self._store.lost_below
         match terms.guarantee:
@@ -44,7 +44,7 @@ class RunRules:
                 self._run_unless_poison(task)
 
     def checked(self, task: ClaimedTask, word: CheckAnswered) -> None:
-        """The user's check said whether the effect of the attempts before is there."""
+        """Act on the check's answer to whether an earlier attempt took effect."""
         store, steps = self._store, self._steps
         match word.answer:
             case Answer.DONE:
@@ -74,7 +74,7 @@ class RunRules:
             self._steps.store_result(task, result)
 
     def ended(self, task: ClaimedTask, ended: Ended) -> None:
-        """It did not succeed."""
+        """Handle a run that did not succeed."""
         steps, terms = self._steps, task.record.terms
         if task.is_claiming:
             task.pending = ended
@@ -121,18 +121,18 @@ class RunRules:
             steps.run(task)
 
     def _abandon(self, task: ClaimedTask, reason: str) -> None:
-        """At-most-once: what may have run is never run again. It stands among the dead, for people."""
+        """Dead-letter an at-most-once task that may have run, because it must never run again."""
         self._steps.store_dead(task, f"{ABANDONED}{reason}", outcome=Outcome.ABANDONED)
 
     def _expire(self, task: ClaimedTask, error: str) -> None:
-        """ "Expired" says that it never ran. After an attempt that did, it is dead, and its history tells both."""
+        """Mark the task as expired. That outcome means it never ran, so dead-letter it after an earlier attempt."""
         if task.record.after or task.is_recovered:
             self._steps.store_dead(task, f"attempt {task.attempt} expired: {error}")
         else:
             self._steps.mark(task, Outcome.EXPIRED)
 
     def _ended_unwanted(self, task: ClaimedTask, ended: Ended) -> None:
-        """It had begun, did not succeed, and is not to be tried again. An exactly-once task is checked by its next claim."""
+        """Handle a cancelled run that did not succeed. An exactly-once task is checked at its next claim."""
         if task.record.terms.guarantee is Guarantee.EXACTLY_ONCE:
             self._steps.store_retry(task, 0.0, ended.error or "cancelled", rule=None)
         else:
@@ -140,7 +140,7 @@ class RunRules:
 
     def _ended_without_claim(self, task: ClaimedTask, ended: Ended) -> None:
         steps = self._steps
-        if task.is_superseded:  # the session that has the key now has its record too
+        if task.is_superseded:  # the session that now holds the key also has its record
             steps.drop(task)
             return
         match ended.ending:
@@ -153,7 +153,7 @@ class RunRules:
             case Ending.FAILED | Ending.DIED if ended.retry_after_s is None:
                 steps.store_dead(task, ended.why or ended.error, error=ended.error, classes=ended.classes)
             case Ending.FAILED | Ending.DIED:
-                task.pending = ended  # claimed first: the ledger may know of attempts that this node does not
+                task.pending = ended  # claim first, because the ledger may know of attempts that this node does not
                 steps.claim(task)
             case _:
                 assert_never(ended.ending)

@@ -1,5 +1,8 @@
-"""The single steps of a claimed task: each leaves it waiting for exactly one word. When to take which is decided in `run_rules.py` and
-`task_life.py` (pure)."""
+"""The individual steps of a claimed task (pure).
+
+Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
+steps.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,17 @@ from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import Outcome
 from quorate.executor import Task
 
-_new = tuple.__new__  # what `Task._replace` does, at a fifth of its price
+_new = tuple.__new__  # five times as fast as `Task._replace`
 
 
 class Steps:
-    """`out`: the instructions of the event that is being handled."""
+    """Changes the state of tasks, and collects the instructions for the current event in `out`."""
 
     def __init__(self, store: TaskStore) -> None:
         self._store = store
         self.out = Gathered()
 
-    # -- with the ledger
+    # -- ledger steps
 
     def claim(self, task: ClaimedTask) -> None:
         """Ask the ledger for the key. A suspect first waits for its turn, unless it is cancelled and will not run."""
@@ -34,7 +37,7 @@ class Steps:
         self.out.claims.append((task.key, task.record.after))
 
     def claim_again(self, task: ClaimedTask) -> None:
-        """It holds no claim any more, and its record is not settled: the ledger says what to do with it."""
+        """Claim an unfinished task that has lost its claim, or give it back if it is leaving this node."""
         task.asked = 0
         task.is_recovered = task.is_resolved = False
         if self._store.leaves(task):
@@ -43,7 +46,7 @@ class Steps:
             self.claim(task)
 
     def release(self, task: ClaimedTask) -> None:
-        """Only of what has not begun under this attempt."""
+        """Release the claim. Call this only if the current attempt has not started."""
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
             # The next claim of a released recovery is a recovery again, and would be mistaken for one more node death.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
@@ -69,10 +72,10 @@ class Steps:
         task.state, task.error = State.DOUBTING, why
         self.out.single.append(Doubt(key=task.key, why=why))
 
-    # -- with the executor
+    # -- executor steps
 
     def run(self, task: ClaimedTask) -> None:
-        """The only way to begin. Whatever had to be asked of attempts before was asked."""
+        """Start the run, or mark a cancelled task. Any check of earlier attempts must be done before this call."""
         if task.is_unwanted:
             self.mark(task, Outcome.CANCELLED)
             return
@@ -85,7 +88,7 @@ class Steps:
             self.out.stops.append(task.key)
 
     def check_after(self, task: ClaimedTask, wait_s: float) -> None:
-        """`wait_s`: how long the effect of an attempt before may still be on its way."""
+        """Run the check after `wait_s`, the time that an earlier attempt's effect may need to become visible."""
         task.asked, task.asked_since = 0, self._store.now
         if wait_s > 0:
             self._store.wait(task, State.SETTLING, self._store.now + wait_s)
@@ -93,14 +96,14 @@ class Steps:
             self.check(task)
 
     def check(self, task: ClaimedTask) -> None:
-        """Of a dead task that is done anew the first question is whether that one had its effect, under its key."""
+        """Run the check. For a retry of a dead task, the first check asks about the dead task's key."""
         task.state = State.CHECKING
         asked = _attempt(task, 0, 0)
         self.out.checks.append(
             asked if task.may_have_run or not task.record.retry_of else asked._replace(key=task.record.retry_of)
         )
 
-    # -- with Kafka
+    # -- Kafka steps
 
     def store_result(self, task: ClaimedTask, result: bytes) -> None:
         task.state = State.STORING_RESULT
@@ -116,7 +119,7 @@ class Steps:
         next_arguments: bytes | None = None,
         deaths: int = 0,
     ) -> None:
-        """A run without a claim was the first. `rule` None: it is not counted. `deaths`: see `StoreRetry`."""
+        """Store a retry, uncounted if `rule` is None. A run without a claim is attempt 1. See `StoreRetry`."""
         task.state = State.STORING_RETRY
         self.out.single.append(
             StoreRetry(
@@ -148,13 +151,13 @@ class Steps:
             )
         )
 
-    # -- ends
+    # -- final steps
 
     def complete(self, record: Record) -> None:
         self.out.completed.setdefault(record.place, []).append(record.offset)
 
     def finish(self, task: ClaimedTask, *, is_final: bool) -> None:
-        """Its record is settled. `is_final`: and so is its key."""
+        """Complete the task's record. `is_final` means that its key is executed, so its other records complete too."""
         self.complete(task.record)
         self._store.remove(task)
         if task.doubles:

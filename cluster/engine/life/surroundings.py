@@ -1,4 +1,4 @@
-"""What happens to many claimed tasks at once: partitions and sessions come and go, the lease runs out, the node stops (pure)."""
+"""Handles events that affect many claimed tasks: revocation, cancellation, shutdown, sessions and leases (pure)."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Surroundings:
     def session_opened(self, session: int) -> None:
         store = self._store
         if session > store.session:
-            store.all()  # they hold claims of the former one
+            store.all()  # undisturbed tasks must record the old session before it changes
             store.session, store.is_leased = session, True
             self._stop_unsafe_runs()
 
@@ -71,7 +71,7 @@ class Surroundings:
         self._stop_unsafe_runs()
 
     def _stop_unsafe_runs(self) -> None:
-        """Of claims that are lost, or may be at any moment."""
+        """Stop the runs whose claims are lost or about to be."""
         store = self._store
         for task in store.tasks.values():
             is_unsafe = task.session != store.session or not store.is_leased
@@ -79,11 +79,11 @@ class Surroundings:
                 self._steps.stop(task)
 
     def unwanted(self, keys: Container[int]) -> None:
-        """These are being cancelled."""
+        """Record which keys are being cancelled."""
         self._store.unwanted = keys
         for key in [key for key in self._store.records if key in keys]:
             if (task := self._store.get(key)) is not None:
-                task.is_unwanted = True  # it stays so: the others forget it when the key is executed
+                task.is_unwanted = True  # never reset, although the cancels table drops the key once it is executed
                 if task.state is State.SUSPECTED:
                     self._store.isolation.remove(key)
                     self._steps.claim(task)

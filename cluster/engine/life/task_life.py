@@ -1,34 +1,36 @@
-"""The life of a task on its node, from record to completed offset, under each of the three guarantees (pure).
+"""The state machine that takes a claimed task from record to completed offset, under all three guarantees (pure).
 
-    Arrived -> claim -> GO ------> run            exactly-once, unless this is the first undisturbed run: check, then run
-                     -> RECOVER -> check          exactly-once: an attempt before may have had its effect
+    Arrived -> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
+                     -> RECOVER -> check          exactly-once: an earlier attempt may have taken effect
                                 -> run            at-least-once
                                 -> store as dead  at-most-once: "abandoned"
-                                -> store a retry  after two node deaths: it runs in isolation; after the third it is dead
-                     -> RESOLVED -> run           an operator has looked: none before had its effect
+                                -> store a retry  after two node deaths, to run in isolation; dead after the third
+                     -> RESOLVED -> run           an operator confirmed that no earlier attempt took effect
                      -> HELD ----> give back
                      -> STALE, EXECUTED -> complete
-    check -> done -> mark;   not done -> run;   unknown -> asked again, at last in doubt -> give back
+    check -> done -> mark;   not done -> run;   unknown -> check again, finally in doubt -> give back
     run --> succeeded -> store the result? -> mark -> complete
-        --> failed ----> store the retry -> fail -> complete,   or, when there are no more, store as dead -> mark -> complete
-        --> lost ------> as failed, uncounted;   at-most-once: store as dead -> mark "abandoned" -> complete
+        --> failed ----> store the retry -> fail -> complete;   no retry left: store as dead -> mark -> complete
+        --> lost ------> like failed, but uncounted;   at-most-once: store as dead -> mark "abandoned" -> complete
         --> returned --> release -> give back
-        --> expired ---> mark -> complete,  or, when one before it ran, store as dead -> mark -> complete
+        --> expired ---> mark -> complete;   after an earlier attempt: store as dead -> mark -> complete
 
-Each arrow waits for the word that what stands before it is done, so that wherever a node is cut off the record is delivered again, or its
-retry was stored, or the key is executed; and a run is never begun but under a claim of the present session. `_transitions` is this
-picture as a table: what a word does to a task in a state. A word that fits no state is an old one: it changes nothing and leaves a trace.
+Each step waits for the event that confirms the previous one. Wherever a node fails, either the record is delivered
+again, its retry is stored, or its key is executed. A run starts only under a claim of the current session.
+`_transitions` maps each state and event to a step. An event that is invalid in the current state is recorded and
+ignored.
 
-When the ledger says that the claim is not the task's own any more (a mark *overtaken*, a `fail` or `release` not *own*), nothing has ended:
-the record is claimed again, and that answer tells what to do with it. To complete it there would lose it if the other session has ended
-meanwhile. A cancelled task goes the same way, and where it would run it is marked as cancelled.
+If the ledger reports that the task has lost its claim (an overtaken mark, or a refused `fail`), the key is claimed
+again, and that answer decides what happens. Completing the record instead would lose the task if the other session has
+since ended. A cancelled task follows the same steps, but is marked as cancelled where it would otherwise run.
 
 Every record that arrives is either completed or given back, exactly once.
 
-A key stands here once. Its further records wait for the first: they complete with it when the key is final; otherwise those of the same
-`after` do, and the next one is claimed on its own, as a retry record may well arrive before the `fail` of its attempt is answered.
+Each key has one task, and further records of the key (*doubles*) wait for the first. If the key is executed, they all
+complete with it. Otherwise only those with the same `after` do, and the next one is claimed separately, because a retry
+record can arrive before the `fail` of its attempt is answered.
 
-First, undisturbed runs of at-least-once tasks need none of this and take the short way (`fast_path.py`), which costs a third of it.
+Undisturbed first runs of at-least-once tasks take the fast path instead (`fast_path.py`), at a third of the cost.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ STRAYS_KEPT = 100
 
 
 class Stray(NamedTuple):
-    """`state` None: the task was gone."""
+    """An event that was invalid in its task's state. `state` is None if the task was gone."""
 
     key: int
     state: State | None
@@ -79,8 +81,13 @@ class Stray(NamedTuple):
 
 
 class TaskLife:
-    """All claimed tasks that this node has read and not completed, by key. `overtaken` counts marks that came too late: possible double
-    effects, which the ledger lists. `strays`: the newest of `stray_count` words that fitted no state."""
+    """The claimed tasks in flight on this node, by key.
+
+    Attributes:
+        overtaken: The number of marks that came too late. Each is a possible double effect, which the ledger lists.
+        stray_count: The number of ignored events.
+        strays: The most recent ignored events.
+    """
 
     def __init__(self) -> None:
         self._store = TaskStore()
@@ -111,16 +118,16 @@ class TaskLife:
         return len(self._store.records)
 
     def __contains__(self, key: int) -> bool:
-        """Its runs end here: in `Succeeded` or `Endings`."""
+        """Return whether the key is in flight here. If so, report the end of its run with `Succeeded` or `Endings`."""
         return key in self._store.records
 
     @property
     def held_bytes(self) -> int:
-        """Of records."""
+        """The total size of the tasks' records."""
         return self._store.held_bytes
 
     def lose_ledger(self, below: int) -> None:
-        """Tasks with lower keys were claimed by sessions that nobody knows any more."""
+        """Record that keys under `below` were issued by a lost ledger, so their earlier claims are unknown."""
         self._store.lost_below = below
 
     def state(self, key: int) -> State | None:
@@ -128,12 +135,12 @@ class TaskLife:
         return self._store.undisturbed.get(key) if task is None else task.state
 
     def history(self, key: int) -> tuple[str, ...]:
-        """The newest words that it was told, and what it waited for then; of one that is here and was disturbed."""
+        """Return the task's recent events, each with its state at the time. An undisturbed task has none."""
         task = self._store.tasks.get(key)
         return () if task is None else tuple(f"{state.value}: {word}" for state, word in task.history)
 
     def holds(self, key: int) -> tuple[int, int]:
-        """(attempt, session) of the claim that it holds, or held last. (0, 0): it runs without one, or is not here."""
+        """Return the attempt and session of the task's current or last claim, or (0, 0) if there is none."""
         task = self._store.tasks.get(key)
         if task is not None:
             return task.attempt, task.session
@@ -141,18 +148,18 @@ class TaskLife:
         return (1, self._store.session) if is_claimed else (0, 0)
 
     def record(self, key: int) -> Record | None:
-        """That of a task that is not completed: what copies, retries and dead records of it are made from."""
+        """Return the record of a task in flight, from which its copies, retries and dead records are made."""
         return self._store.records.get(key)
 
     def records(self, keys: Iterable[int]) -> list[Record]:
-        """`record` of each; all are here."""
+        """Return the records of these keys, which must all be in flight."""
         return [self._store.records[key] for key in keys]
 
     def keys(self) -> Set[int]:
         return self._store.records.keys()
 
     def next_due(self) -> float | None:
-        """When `Tick` is next of use."""
+        """Return when to send the next `Tick`."""
         due, until = self._store.timers.next_due(), self._store.isolation.exclusive_until
         return until if due is None else due if until is None else min(due, until)
 
@@ -210,7 +217,7 @@ class TaskLife:
         return self._steps.out.instructions(self._store.session)
 
     def _tell(self, kind: type, words: Iterable[tuple[int, Any]]) -> None:
-        """Each word to its task, by the table."""
+        """Apply an event to each of its tasks through the transition table."""
         for key, word in words:
             task = self._store.get(key)
             step = None if task is None else self._transitions.get((task.state, kind))
@@ -236,7 +243,7 @@ class TaskLife:
 
     def _claimed(self, event: Claimed) -> None:
         own = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
-        self._surroundings.session_opened(max(own, default=0))  # the answer may be faster than that news
+        self._surroundings.session_opened(max(own, default=0))  # the answer may arrive before `SessionOpened`
         others = self._batches.claimed(event.keys, event.answers)
         self._tell(Claimed, ((key, (answer, key in event.doubted)) for key, answer in others))
 
@@ -249,7 +256,7 @@ class TaskLife:
                 task.is_recovered = answer.kind is ClaimKind.RECOVER
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
-                    steps.claim_again(task)  # it was lost with its session: the next claim recovers it
+                    steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it
                 elif isinstance(task.pending, Ended):
                     ended, task.pending, task.state = task.pending, None, State.RUNNING
                     self._rules.ended(task, ended)
@@ -270,8 +277,7 @@ class TaskLife:
                 steps.finish(task, is_final=True)
 
     def _orphaned(self, task: ClaimedTask, answer: ClaimAnswer) -> None:
-        """Held by this very session, though nothing of it runs here: the answer to a claim was lost for good, so it never began. No other
-        session would ever end it."""
+        """End this session's claim whose answer was lost. Its run never started, and no other session would end it."""
         task.attempt, task.session = answer.attempt, answer.session
         task.claims += 1
         if task.record.after >= answer.attempt:  # this record is the retry of that attempt
@@ -281,7 +287,7 @@ class TaskLife:
             task.is_orphaned = task.state is State.RELEASING
 
     def _claimed_while_running(self, task: ClaimedTask, word: tuple[ClaimAnswer, bool]) -> None:
-        """Of a run that began without a claim. Three answers make it a claimed one; it was at-least-once, so it may go on."""
+        """Handle the claim of a run that started without one. It is at-least-once, so it may continue if refused."""
         (answer, is_doubted), store = word, self._store
         if not task.is_claiming:
             return
@@ -292,7 +298,7 @@ class TaskLife:
                 if answer.session != store.session or not store.is_leased:
                     self._steps.stop(task)
             case ClaimKind.HELD if answer.session == store.session and not is_doubted:
-                task.attempt, task.session = answer.attempt, answer.session  # the answer before was lost
+                task.attempt, task.session = answer.attempt, answer.session  # the answer to an earlier claim was lost
             case ClaimKind.HELD | ClaimKind.STALE | ClaimKind.EXECUTED:
                 task.is_superseded = True
         pending, task.pending = task.pending, None
@@ -302,7 +308,7 @@ class TaskLife:
             case bytes():
                 self._rules.succeeded(task, pending or None)
 
-    # -- what was stored and marked
+    # -- answers from Kafka and the ledger
 
     def _result_stored(self, task: ClaimedTask, _: None) -> None:
         self._steps.mark(task, Outcome.DONE)
@@ -323,7 +329,7 @@ class TaskLife:
         self.overtaken += 1
         if task.attempt:
             self._steps.claim_again(task)
-        else:  # that session was closed; under the present one the mark of an at-least-once run is as good as any
+        else:  # the session was closed, but an at-least-once run can be marked under the current one
             self._steps.mark(task, task.outcome)
 
     def _failed(self, task: ClaimedTask, is_own: bool) -> None:
@@ -343,7 +349,7 @@ class TaskLife:
         else:
             self._steps.claim_again(task)
 
-    # -- time
+    # -- timers
 
     def _tick(self) -> None:
         hints = self._store.timers.pop(self._store.now)

@@ -1,8 +1,8 @@
-"""All claimed tasks of a node, by key, with what holds for all of them: the session, its lease, what is being cancelled (pure).
+"""Stores a node's claimed tasks by key, and their shared state: the session, its lease and cancellations (pure).
 
-Nearly all tasks are *undisturbed*: the first claim is answered *go*, the run succeeds, the mark counts. Of such a task a record and a state
-are all that is to be known, as its attempt is the first and its session the present one. `get` makes it a task of its own as soon as
-anything else happens to it, and it stays one.
+Nearly all tasks are *undisturbed*: the first claim is answered with GO, the run succeeds, and the mark is accepted.
+Such a task needs only a record and a state, because its attempt is 1 and its session is the current one. As soon as
+anything else happens to it, `get` permanently converts it to a `ClaimedTask`.
 """
 
 from __future__ import annotations
@@ -19,36 +19,36 @@ BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a hand
 
 
 class TaskStore:
-    """Bounded by what is dispatched. `now`: of the event that is being handled."""
+    """The tasks, whose number is bounded by what is dispatched. `now` is the time of the current event."""
 
     def __init__(self) -> None:
-        self.records: dict[int, Record] = {}  # of all keys that are here
+        self.records: dict[int, Record] = {}  # for all tasks, undisturbed or not
         self.undisturbed: dict[int, State] = {}
         self.tasks: dict[int, ClaimedTask] = {}  # all others
         self.now = 0.0
         self.session = 0
-        self.lost_below = 0  # keys below were given out by a ledger that is lost, and with it who had begun them
+        self.lost_below = 0  # lower keys were issued by a lost ledger, so their earlier claims are unknown
         self.is_leased = True
         self.is_stopping = False
         self.unwanted: Container[int] = frozenset()
         self.timers = Timers()
         self.isolation = Isolation()
         self.is_fast_path_busy = False
-        self.held_bytes = 0  # of records
+        self.held_bytes = 0  # the total size of the records
 
     def get(self, key: int) -> ClaimedTask | None:
-        """To be dealt with by itself."""
+        """Return the task with this key, converting it to a `ClaimedTask` if it was undisturbed."""
         task = self.tasks.get(key)
         if task is None and (state := self.undisturbed.get(key)) is not None:
             task = ClaimedTask(record=self.records[key], state=state)
             if state is not State.CLAIMING:
                 task.attempt, task.claims, task.session, task.outcome = 1, 1, self.session, Outcome.DONE
-            self.tasks[key] = task  # first: other threads ask for its state
+            self.tasks[key] = task  # add before deleting, because other threads read the task's state
             del self.undisturbed[key]
         return task
 
     def all(self) -> list[ClaimedTask]:
-        """For what concerns every one."""
+        """Convert all undisturbed tasks to `ClaimedTask`, and return all tasks."""
         for key in list(self.undisturbed):
             self.get(key)
         return list(self.tasks.values())
@@ -69,7 +69,7 @@ class TaskStore:
         return self.is_fast_path_busy or bool(self.undisturbed) or any(t.state in BUSY for t in self.tasks.values())
 
     def leaves(self, task: ClaimedTask) -> bool:
-        """Its partition was revoked or the node stops: it ends what it has begun, and begins nothing."""
+        """Return whether the task must not start, because its partition was revoked or the node is stopping."""
         return task.is_gone or self.is_stopping
 
     def wait(self, task: ClaimedTask, state: State, due: float) -> None:
@@ -77,7 +77,7 @@ class TaskStore:
         self.timers.add(due, task.key)
 
     def check_invariants(self) -> None:
-        """For tests, after every event."""
+        """Assert that the store is consistent. Tests call this after every event."""
         assert self.records.keys() == self.undisturbed.keys() | self.tasks.keys()
         assert self.undisturbed.keys().isdisjoint(self.tasks)
         for key, task in self.tasks.items():

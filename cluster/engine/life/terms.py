@@ -1,7 +1,8 @@
-"""What holds for a task: its handler's word, the cluster's default where the handler said nothing, and what its submit asked for (pure).
+"""Resolves a task's guarantee from its handler, the cluster's default and its submit options (pure).
 
-The node knows handlers as its workers declared them. One that it does not know is taken for an at-least-once one: a worker finds out,
-nothing has run by then, and the node that reads the retry judges it.
+The node knows the handlers that its workers have declared. An unknown handler is treated as at-least-once unless the
+submit asked otherwise. That is safe, because a worker reports the handler as missing before anything runs, and the
+terms are resolved again when the task is next dispatched.
 """
 
 from __future__ import annotations
@@ -14,18 +15,18 @@ from quorate.executor.errors import TaskDied
 from quorate.executor.retries import DEATHS, class_names
 
 PLAIN = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
-KNOWN_MAX = 10_000  # what submits ask for is kept for each handler
+KNOWN_MAX = 10_000  # cached pairs of handler and requested guarantee
 
 
 class HandlerTerms:
-    """`handlers`: the executor's own, it grows. `default`: the cluster's."""
+    """Caches the terms of handlers. `handlers` is the executor's live mapping; `default` is the cluster's guarantee."""
 
     def __init__(self, handlers: Mapping[str, Handler], default: Guarantee = Guarantee.AT_LEAST_ONCE) -> None:
         self._handlers, self._default = handlers, default
         self._known: dict[tuple[str, str | None], tuple[Handler | None, Terms]] = {}
 
     def terms(self, handler: str, wanted: str | None = None) -> Terms:
-        """`wanted`: what the submit asked for, as it stands in the record. Raises HandlerError if that cannot be promised."""
+        """Return the terms for the guarantee `wanted` in a record. Raises `HandlerError` if it cannot be provided."""
         declared = self._handlers.get(handler)
         known = self._known.get((handler, wanted))
         if known is not None and known[0] is declared:
@@ -37,14 +38,14 @@ class HandlerTerms:
         return terms
 
     def terms_of(self, handlers: Iterable[str]) -> dict[str, Terms]:
-        """Of tasks whose submits asked for nothing. Empty if one of them cannot be promised."""
+        """Return the terms by handler for tasks that request no guarantee, or {} if any cannot be provided."""
         try:
             return {name: self.terms(name) for name in set(handlers)}
         except HandlerError:
             return {}
 
     def terms_if_any(self, handler: str) -> Terms:
-        """Of a further record of a key that is claimed already; the first one's count."""
+        """Return terms without raising, for a further record of a claimed key. The first record's terms apply."""
         try:
             return self.terms(handler)
         except HandlerError:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from heapq import heappop, heappush
 
 CHECK_FIRST_S, CHECK_LONGEST_S = 1.0, 60.0
-CHECK_FOR_S = 600.0  # then it is in doubt
+CHECK_FOR_S = 600.0  # after this, the task is in doubt
 
 
 def check_again_s(asked: int) -> float:
