@@ -1,1 +1,1 @@
-"""Recurring tasks: when they are due, what is fired and what is skipped."""
+"""Schedules: computing their fire times, and deciding which of them are fired or skipped."""

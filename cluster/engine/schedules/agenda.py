@@ -1,4 +1,4 @@
-"""When each schedule is next to be decided on: a heap, so that thousands of them cost nothing while none is due (pure)."""
+"""Tracks when each schedule is next due, in a heap, so that schedules that are not due cost nothing (pure)."""
 
 from __future__ import annotations
 
@@ -18,16 +18,21 @@ class Entry(NamedTuple):
 
 
 class Agenda:
-    """`open`: names of schedules with firings that are not stored yet. `unreadable`: name -> why this node cannot tell its fire times."""
+    """The schedules in order of their next due time.
+
+    Attributes:
+        open: The names of the schedules with firings that are not stored in Kafka yet.
+        unreadable: By name, why this node cannot compute a schedule's fire times.
+    """
 
     def __init__(self) -> None:
         self.open: set[str] = set()
         self.unreadable: dict[str, str] = {}
         self._entries: dict[str, Entry] = {}
-        self._heap: list[tuple[int, str]] = []  # also of entries that have changed since: they are dropped when met
+        self._heap: list[tuple[int, str]] = []  # outdated items are dropped when they are popped
 
     def follow(self, states: Mapping[str, ScheduleState]) -> None:
-        """Looks anew at those that have changed."""
+        """Update the entries of the schedules that were added, changed or removed."""
         for name in [name for name in (*self._entries, *self.unreadable) if name not in states]:
             self._entries.pop(name, None)
             self.unreadable.pop(name, None)
@@ -38,7 +43,7 @@ class Agenda:
                 self._enter(name, state, known)
 
     def due(self, now_ms: int, at_most: int) -> list[Entry]:
-        """Those whose time has come, the longest due first. They come again until they have changed."""
+        """Return the due entries, most overdue first. An entry is returned again until its state changes."""
         found: dict[str, Entry] = {}
         while self._heap and self._heap[0][0] <= now_ms and len(found) < at_most:
             at_ms, name = heapq.heappop(self._heap)
@@ -50,7 +55,7 @@ class Agenda:
         return list(found.values())
 
     def next_ms(self) -> int | None:
-        """Not later than the next one is due."""
+        """Return a lower bound for the next due time, or None if nothing is scheduled."""
         return self._heap[0][0] if self._heap else None
 
     def _enter(self, name: str, state: ScheduleState, known: Entry | None) -> None:

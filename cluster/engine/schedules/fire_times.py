@@ -1,8 +1,8 @@
-"""When a schedule is due: the fire times of a cron expression in its time zone, of an interval, of a single time (pure).
+"""Computes the fire times of a cron expression, an interval or a one-time schedule (pure).
 
-Times are milliseconds since 1970. Cron expressions are read as Debian's cron reads them (library `cronsim`), also around daylight saving:
-a daily time that the clocks jump over is due right after the jump, and one that they show twice is due the first time only; what comes
-every hour or minute follows the time that passes. See `docs/decisions/0019-cron-by-cronsim.md`.
+Times are Unix milliseconds. The `cronsim` library interprets cron expressions like Debian's cron, including daylight
+saving: a daily time that the clocks skip fires right after the jump, and one that occurs twice fires only the first
+time. Hourly and more frequent expressions follow elapsed time. See `docs/decisions/0019-cron-by-cronsim.md`.
 """
 
 from __future__ import annotations
@@ -26,15 +26,18 @@ ALIASES = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-FIRST_LOOK_MS = 60_000  # no cron expression is due more often
+FIRST_LOOK_MS = 60_000  # the first search window of `newest`; cron fires at most once per minute
 
 
 class ScheduleError(Exception):
-    """No fire times can be made of it; one sentence."""
+    """A schedule's cron expression or time zone is invalid."""
 
 
 class FireTimes:
-    """Of one schedule; the same on every node that has the same time zone data. `added_ms`: where intervals count from."""
+    """The fire times of one schedule. Nodes with the same time zone data compute the same times.
+
+    Intervals are counted from `added_ms`.
+    """
 
     def __init__(
         self, *, cron: str = "", every_ms: int = 0, at_ms: int = 0, zone: str = "UTC", added_ms: int = 0
@@ -53,7 +56,7 @@ class FireTimes:
                 raise ScheduleError(f"cron expression {self.cron[:80]!r} never matches any date")
 
     def after(self, moment_ms: int) -> Iterator[int]:
-        """All fire times later than this, rising."""
+        """Yield all fire times after `moment_ms`, in ascending order."""
         if self.cron:
             yield from self._cron_times(moment_ms)
         elif self._every_ms:
@@ -65,8 +68,10 @@ class FireTimes:
             yield self._at_ms
 
     def newest(self, after_ms: int, until_ms: int, count: int) -> list[int]:
-        """The newest `count` of the fire times later than `after_ms` and not later than `until_ms`, rising. The cost goes by `count`, not
-        by the time between."""
+        """Return the last `count` fire times in `(after_ms, until_ms]`, in ascending order.
+
+        The cost depends on `count`, not on the length of the range.
+        """
         look_ms = max(FIRST_LOOK_MS, count * self._every_ms)
         while True:
             start_ms = max(after_ms, until_ms - look_ms)
@@ -76,11 +81,11 @@ class FireTimes:
             look_ms *= 2
 
     def moment(self, time_ms: int) -> datetime:
-        """In the schedule's zone."""
+        """Return the time as a datetime in the schedule's time zone."""
         return datetime.fromtimestamp(time_ms / 1000, self._zone)
 
     def text(self, time_ms: int) -> str:
-        """ISO 8601 with the offset from UTC, to the second."""
+        """Format the time as ISO 8601, with seconds and the UTC offset."""
         return self.moment(time_ms).isoformat(timespec="seconds")
 
     def _cron_times(self, moment_ms: int) -> Iterator[int]:
@@ -91,5 +96,5 @@ class FireTimes:
             raise ScheduleError(f"cron expression {self.cron[:80]!r}: {error}") from None
         for time in times:
             time_ms = int(time.timestamp()) * 1000
-            if time_ms > moment_ms:  # within an hour that comes twice the library may begin with the past
+            if time_ms > moment_ms:  # in an hour that occurs twice, cronsim may start with a past time
                 yield time_ms

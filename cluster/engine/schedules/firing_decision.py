@@ -1,7 +1,8 @@
-"""What becomes of the fire times that have passed: which are fired, which are skipped, and which firings may be stored now (pure).
+"""Decides which past fire times are fired or skipped, and which firings may be stored now (pure).
 
-A fire time is *late* while it waits for a leader or for Kafka, and *missed* after `LATE_MS`. Late ones are fired whatever the misfire
-policy says: a change of leader takes seconds. Once one of them is missed, the policy decides on all that have passed together.
+A fire time is *late* while it waits for a leader or for Kafka, and *missed* after `LATE_MS`. The misfire policy does
+not apply to late fire times, because a leader change takes seconds. Once one fire time is missed, the policy applies to
+all past fire times together.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ from quorate.cluster.engine.schedules.fire_times import FireTimes
 from quorate.cluster.engine.schedules.schedule_state import OPEN_MAX, Firing, ScheduleState, Skipped, is_running
 from quorate.cluster.values.schedule import Misfire, Overlap, Schedule
 
-LATE_MS = 60_000  # several elections, or a restart of all nodes
+LATE_MS = 60_000  # long enough for several elections, or a restart of all nodes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """All fire times up to `through_ms`: `times` are fired, what was due before them is `skipped`."""
+    """The decision on all fire times up to `through_ms`: `times` are fired, and the earlier ones are `skipped`."""
 
     through_ms: int
     times: Sequence[int]
@@ -28,13 +29,13 @@ class Decision:
 
 
 def fire_times_of(state: ScheduleState) -> FireTimes:
-    """Raises `ScheduleError` where this node cannot read them, though another could."""
+    """Return a schedule's fire times. Raises `ScheduleError` if this node cannot compute them; another node might."""
     told = state.schedule
     return FireTimes(cron=told.cron, every_ms=told.every_ms, at_ms=told.at_ms, zone=told.zone, added_ms=state.added_ms)
 
 
 def jitter_ms(schedule: Schedule, time_ms: int) -> int:
-    """How much later than `time_ms` this firing is due: by a hash, so that every leader says the same."""
+    """Return the delay of the firing at `time_ms`. It is a hash, so that every leader computes the same delay."""
     if not schedule.jitter_ms:
         return 0
     seed = blake2b(f"{time_ms} {schedule.name}".encode(), digest_size=8).digest()
@@ -42,13 +43,13 @@ def jitter_ms(schedule: Schedule, time_ms: int) -> int:
 
 
 def due_ms(state: ScheduleState, times: FireTimes) -> int | None:
-    """When there will be something to decide; None: never again, or not before it is resumed."""
+    """Return when the next firing is due, or None if the schedule is paused or has no more fire times."""
     first = None if state.is_paused else next(times.after(state.decided_ms), None)
     return None if first is None else first + jitter_ms(state.schedule, first)
 
 
 def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Callable[[int], bool]) -> Decision | None:
-    """None: nothing is due."""
+    """Apply the misfire and overlap policies to the due fire times. Return None if none is due."""
     schedule = state.schedule
     first = next(times.after(state.decided_ms), None)
     if state.is_paused or first is None or first + jitter_ms(schedule, first) > now_ms:
@@ -59,7 +60,7 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
     if is_missed and schedule.misfire != Misfire.ALL:
         count, why = 1, "misfire"
     elif schedule.overlap == Overlap.SKIP:
-        count, why = 1, "overlap"  # several at once would be as many runs side by side
+        count, why = 1, "overlap"  # several firings would run concurrently
     else:
         count, why = max(1, room), "full"
     due = _newest_due(state, times, now_ms, count)
@@ -73,7 +74,7 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
 
 
 def storable(state: ScheduleState, is_executed: Callable[[int], bool]) -> Sequence[Firing]:
-    """Open firings whose turn it is."""
+    """Return the open firings that the overlap policy allows to be written to Kafka now."""
     if state.schedule.overlap != Overlap.QUEUE:
         return state.open
     if state.last is not None and not is_executed(state.last.key):
@@ -82,7 +83,10 @@ def storable(state: ScheduleState, is_executed: Callable[[int], bool]) -> Sequen
 
 
 def _newest_due(state: ScheduleState, times: FireTimes, now_ms: int, count: int) -> list[int]:
-    """Of those undecided, up to the first that is not due yet: with jitter a later one may be due sooner, and waits for it."""
+    """Return the last `count` undecided fire times that are due.
+
+    With jitter, a later fire time can be due before an earlier one. It then waits for the earlier one.
+    """
     surely_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
     surely = times.newest(state.decided_ms, surely_ms, count) if surely_ms > state.decided_ms else []
     more = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(surely_ms))

@@ -1,4 +1,4 @@
-"""The task of one firing: the same on every node, at any time (pure)."""
+"""Builds the task for one firing of a schedule, identically on every node (pure)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.executor.payload import CallShape, call_shape
 
 
 def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
-    """To be stored now. Raises `PayloadError` for arguments that are none."""
+    """Return the task to store for a firing. Raises `PayloadError` if the schedule's arguments are malformed."""
     told = state.schedule
     arguments = told.arguments
     if told.time_argument:
@@ -31,7 +31,7 @@ def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
 
 
 def call_of(schedule: Schedule) -> CallShape | None:
-    """How its handler is called, the fire time included."""
+    """Return the shape of the call to the schedule's handler, including the fire time argument."""
     call = call_shape(schedule.arguments)
     if call is None or not schedule.time_argument:
         return call

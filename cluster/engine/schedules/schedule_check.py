@@ -1,4 +1,4 @@
-"""Whether a schedule can be what it says, and its one normal form (pure)."""
+"""Validates and normalizes a schedule (pure)."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from quorate.cluster.values.schedule import Misfire, Overlap, Schedule
 from quorate.cluster.values.topics import PRIORITIES
 
 NAME_CHARACTERS_MAX = 200
-ARGUMENTS_BYTES_MAX = 4_000  # each node holds them in memory, and they travel through the log
-EVERY_MS = (1000, 366 * 86_400_000)  # a firing is two entries of the log: what comes more often is a loop in a handler
+ARGUMENTS_BYTES_MAX = 4_000  # every node keeps them in memory, and they are part of the Raft log
+EVERY_MS = (1000, 366 * 86_400_000)  # a firing costs two Raft entries, so more frequent work should loop in a handler
 JITTER_MS_MAX = 86_400_000
-TIME_MS_MAX = 253_000_000_000_000  # in the year 9987; calendars end with 9999
+TIME_MS_MAX = 253_000_000_000_000  # in the year 9987; `datetime` ends with 9999
 
 
 def checked(schedule: Schedule) -> Schedule:
-    """In its one normal form, so that the same content is the same schedule. Raises `Refused` that names what is wrong."""
+    """Return the schedule in normal form, so that equivalent schedules are equal. Raises `Refused` if it is invalid."""
     name = schedule.name
     schedule = replace(
         schedule,

@@ -1,4 +1,4 @@
-"""What people see of schedules: a page of them, with their next fire times (pure)."""
+"""Builds a page of the schedule list, with the upcoming fire times of each schedule (pure)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.views import SchedulesPage, ScheduleView
 
 PAGE_SCHEDULES = 1000  # 4 MB with the longest arguments
-COMING_MAX = 1000  # fire times told of one schedule; of many, fewer each
+COMING_MAX = 1000  # upcoming fire times per schedule; fewer if the page would exceed COMING_ALL_MAX
 COMING_ALL_MAX = 10_000
 
 
 def page_of(states: Mapping[str, ScheduleState], names: Sequence[str], *, after: str, coming: int) -> SchedulesPage:
-    """Of all above the name `after`, or of those of `names` that are there; with so many coming fire times of each."""
+    """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times.
+
+    If `names` is not empty, only those schedules are included.
+    """
     found = sorted(name for name in (names or states) if name in states and name > after)
     shown = found[:PAGE_SCHEDULES]
     each = min(coming, COMING_MAX, max(1, COMING_ALL_MAX // max(1, len(shown))))

@@ -1,4 +1,4 @@
-"""Where a schedule stands: what of it is decided, and what is stored. Frozen values, and the plain data that they travel and rest as."""
+"""The immutable state of a schedule, and its encoding in commands and snapshots."""
 
 from __future__ import annotations
 
@@ -9,24 +9,27 @@ from typing import Any, NamedTuple
 from quorate.cluster.engine.schedules.schedule_check import ARGUMENTS_BYTES_MAX, NAME_CHARACTERS_MAX, TIME_MS_MAX
 from quorate.cluster.values.schedule import Schedule
 
-OPEN_MAX = 1000  # firings of one schedule that are not stored yet: bounds what is caught up after a long stop
-TEXT_CHARACTERS_MAX = 300  # of any text that has no bound of its own
+OPEN_MAX = 1000  # firings per schedule that are not stored yet; bounds the catch-up after a long outage
+TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 
 _KINDS = {"str": str, "int": int, "bytes": bytes}
 _CONTENT = {field.name: _KINDS[str(field.type)] for field in fields(Schedule)}
 _DEFAULTS = [field.default for field in fields(Schedule)]
-FIELDS_FIRST = 14  # those that came later are left out while they say nothing: older nodes and commands know only these
+FIELDS_FIRST = 14  # older nodes and commands know only these fields, so trailing defaults beyond them are omitted
 
 
 class Firing(NamedTuple):
-    """The task `key` for this fire time."""
+    """A fire time and the key of its task."""
 
     time_ms: int
     key: int
 
 
 class Skipped(NamedTuple):
-    """The fire times from `from_ms` on and before `before_ms`. `why`: the policy, "misfire" or "overlap", or "full": `OPEN_MAX` wait."""
+    """The skipped fire times in `[from_ms, before_ms)`.
+
+    `why` is the policy that skipped them, "misfire" or "overlap", or "full" if they would have exceeded `OPEN_MAX`.
+    """
 
     from_ms: int
     before_ms: int
@@ -35,8 +38,17 @@ class Skipped(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduleState:
-    """`number`: of this content of this schedule, never reused. `decided_ms`: every fire time up to here was fired or skipped. `last`: the
-    newest firing that is stored. `skipped`: the newest ones. `who` changed it last, `changed_ms` by the clock of that node."""
+    """A schedule and its progress.
+
+    Attributes:
+        number: Identifies this version of this schedule. Numbers are never reused.
+        who: Who last changed the schedule.
+        changed_ms: The time of that change, by the clock of the node that proposed it.
+        decided_ms: Every fire time up to this one has been fired or skipped.
+        last: The newest firing that is stored in Kafka.
+        skipped: The most recently skipped fire times.
+        open: The firings that are not stored in Kafka yet.
+    """
 
     schedule: Schedule
     number: int
@@ -52,12 +64,12 @@ class ScheduleState:
 
     @property
     def is_over(self) -> bool:
-        """It was to run once, and has."""
+        """Whether this is a one-time schedule that has nothing left to fire or store."""
         return 0 < self.schedule.at_ms <= self.decided_ms and not self.open
 
 
 def is_running(state: ScheduleState, is_executed: Callable[[int], bool]) -> bool:
-    """A firing of it is not yet executed, as far as can be told by the last one."""
+    """Return whether a firing is unfinished. Of the stored firings, only the last one is considered."""
     return bool(state.open) or (state.last is not None and not is_executed(state.last.key))
 
 
@@ -69,8 +81,11 @@ def schedule_row(schedule: Schedule) -> list[Any]:
 
 
 def read_schedule(content: list[Any]) -> Schedule:
-    """Of `schedule_row`. Whether it makes sense was judged before, by rules that may change with a library; here only its shape and size,
-    on which all replicas agree. Raises `ValueError`."""
+    """Reverse `schedule_row`. Raises `ValueError`.
+
+    Only types and sizes are checked, because all replicas must agree. The full validation, which can change with a
+    library version, is done before the command is proposed.
+    """
     if len(content) < FIELDS_FIRST or len(content) > len(_CONTENT):
         raise ValueError("malformed schedule, or one that a newer node wrote")
     if any(type(value) is not kind for value, kind in zip(content, _CONTENT.values(), strict=False)):
@@ -92,7 +107,7 @@ def state_row(state: ScheduleState) -> list[Any]:
 
 
 def read_state(row: list[Any]) -> ScheduleState:
-    """Raises `ValueError`."""
+    """Reverse `state_row`. Raises `ValueError`."""
     content, *rest, last, skipped, still_open = row
     names = [field.name for field in fields(ScheduleState)[1:-3]]
     return ScheduleState(
