@@ -1,1 +1,1 @@
-"""Cancellation: what a node does about a cancelled task, and what may be answered."""
+"""Cancellation: stopping a node's cancelled tasks, and answering the caller."""

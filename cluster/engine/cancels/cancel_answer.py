@@ -1,13 +1,15 @@
-"""What is true of a task that is cancelled, when all nodes have looked or the time is over (pure).
+"""Decides the answer to a cancellation, once all nodes have acknowledged it or the wait has timed out (pure).
 
-executed, cancelled                  -> cancelled; had it begun when it became unwanted, the node is named
-executed otherwise                   -> too late
-begun, its session is open           -> running: that node ends it, and no other marks it
-claimed, its session is open         -> running
-in doubt                             -> in doubt: an operator decides; if he says "retry", it is dropped
-claimed, its session is closed       -> unsure: it is called off when another node takes it over
-nothing of all this, all have looked -> it may be marked as cancelled, by majority
-                     some have not   -> unsure: one of those may run it
+The answer depends on the task's state:
+
+    marked as cancelled      -> cancelled, naming the node if the task had started; unsure while a node is silent
+    marked otherwise         -> too late
+    started, session open    -> running: that node stops the task, and no other node marks it
+    claimed, session open    -> running
+    in doubt                 -> in doubt: an operator decides, and a retry is dropped
+    claimed, session closed  -> unsure: the node that takes the task over cancels it
+    else, all acknowledged   -> the task may be marked as cancelled
+    else, some nodes silent  -> unsure: one of those nodes may be running it
 """
 
 from __future__ import annotations
@@ -23,13 +25,13 @@ from quorate.consensus import Claim, ClaimState, Outcome
 
 class Whose(Protocol):
     def __call__(self, session: int) -> tuple[str, bool]:
-        """The name of its node, and whether it is open."""
+        """Return the name of the session's node, and whether the session is open."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Known:
-    """Of one key: how it ended, if it did, and what the ledger knows of its claims. `high_water`: all keys below were handed out."""
+    """The ledger's outcome and claim for one key, if any. All keys below `high_water` have been issued."""
 
     key: int
     outcome: Outcome | None
@@ -38,21 +40,24 @@ class Known:
 
     @property
     def attempt(self) -> int:
-        """The last one that was given out, as far as it is still known; 0: none."""
+        """The latest attempt number that the ledger still knows, or 0."""
         return 0 if self.claim is None else self.claim.attempt
 
 
 def silent(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
-    """Sessions that have not looked at the change with this number."""
+    """Return the open sessions that have not acknowledged the change with this number."""
     return [session for session in open_sessions if state.looked.get(session, 0) < number]
 
 
 def may_be_marked(known: Known, begun: Mapping[int, int], whose: Whose) -> bool:
-    """All open sessions have looked: it runs nowhere, and only an earlier attempt may have had an effect."""
+    """Return whether a task may be marked as cancelled. Call this only after all open sessions have acknowledged.
+
+    If true, the task is not running anywhere, and only an earlier attempt can have had an effect.
+    """
     if known.outcome is not None or known.key >= known.high_water:
         return False
     if known.claim is not None and (known.claim.standing() or known.key in begun):
-        return False  # begun and claimed: the next claim calls it off, after its check if it has one
+        return False  # the next claim cancels the task, after its check if it has one
     session = begun.get(known.key)
     return session is None or not whose(session)[1]
 
@@ -60,7 +65,7 @@ def may_be_marked(known: Known, begun: Mapping[int, int], whose: Whose) -> bool:
 def verdict(
     known: Known, begun: Mapping[int, int], whose: Whose, *, silent_nodes: Collection[str], attempt: int
 ) -> Cancellation:
-    """`attempt`: the last one that it had before, 0 if there was none."""
+    """Return the answer for the caller. `attempt` is the task's last attempt before the cancellation, or 0."""
     key, claim = known.key, known.claim
     node, is_open = whose(begun[key]) if key in begun else ("", False)
     no_word = (

@@ -1,8 +1,9 @@
-"""What one node does about unwanted keys, and when it may say that it has looked (pure).
+"""Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation (pure).
 
-Those that run here, or wait to, are taken back: what has not begun never does, what has is interrupted. The node reports a change when each
-of its keys has left the node's hands, or is known to run on: a task that does not heed within `HEED_S` counts as begun. Until a mark is
-committed its key is in hand, so that what has just succeeded is never marked as cancelled by others.
+Queued tasks are withdrawn, and running tasks are interrupted. The node acknowledges a change once each of its keys is
+no longer in flight here or is known to keep running: a task that has not stopped within `HEED_S` is reported as
+started. A key stays in flight until its mark is committed, so no other node marks a task as cancelled that has just
+succeeded.
 """
 
 from __future__ import annotations
@@ -13,21 +14,21 @@ from typing import NamedTuple
 
 from quorate.cluster.engine.tables.cancels import KEYS_MAX, CancelsState, Wish
 
-HEED_S = 0.5  # a handler that lets the interruption pass ends within milliseconds; a cancellation waits so long at most
+HEED_S = 0.5  # the longest wait for a task to stop; a handler that does not catch the interrupt needs milliseconds
 
-# Those of the keys that are in hand; True: it runs, or waits to.
+# Returns the given keys that are in flight on this node, each with whether it is running or queued in the executor.
 InHand = Callable[[Iterable[int]], Mapping[int, bool]]
 
 
 class Interrupts(NamedTuple):
-    """Duty: to the executor, at once. `kill`: ended by force if they do not heed."""
+    """Keys that the executor must interrupt immediately. Those in `kill` are killed if they ignore the interrupt."""
 
     interrupt: list[int]
     kill: list[int]
 
 
 class CancelReport(NamedTuple):
-    """All changes up to `number` were looked at; `begun`: keys that had begun when they became unwanted."""
+    """Acknowledges all changes up to `number`. `begun` are the keys that had started when they were cancelled."""
 
     number: int
     begun: tuple[int, ...]
@@ -35,7 +36,7 @@ class CancelReport(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class _Withdrawn:
-    """`until`: when it counts as begun."""
+    """A cancelled task in flight. It counts as started if it is still in flight at `until`."""
 
     wish: Wish
     until: float
@@ -44,7 +45,7 @@ class _Withdrawn:
 
 
 class CancelledTasks:
-    """One thread's. Bounded by what the node has in hand."""
+    """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe."""
 
     def __init__(self) -> None:
         self._number = 0
@@ -52,16 +53,16 @@ class CancelledTasks:
         self._begun: dict[int, None] = {}  # not reported yet
 
     def __contains__(self, key: int) -> bool:
-        """It was in hand when it became unwanted, and still is."""
+        """Return whether the task was in flight when it was cancelled, and still is."""
         return key in self._keys
 
     @property
     def is_open(self) -> bool:
-        """Some are in hand: outcomes matter, and `look` is of use before the next change."""
+        """Whether cancelled tasks are in flight. If so, call `ended` and `look` without waiting for the next change."""
         return bool(self._keys)
 
     def ended(self, key: int) -> None:
-        """A run of it ended that had begun."""
+        """Record the end of a run, which shows that the task had started."""
         if (one := self._keys.get(key)) is not None:
             one.has_begun = True
 
@@ -76,20 +77,20 @@ class CancelledTasks:
         return orders
 
     def report(self) -> CancelReport:
-        """What may be said now; the same until something changes."""
+        """Return the report that may be proposed now. It stays the same until the state changes."""
         open_numbers = [one.wish.number for one in self._keys.values() if not one.is_reported]
         number = min(open_numbers) - 1 if open_numbers else self._number
-        if len(self._begun) > KEYS_MAX:  # the rest first
+        if len(self._begun) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
             return CancelReport(0, tuple(self._begun)[:KEYS_MAX])
         return CancelReport(number, tuple(self._begun))
 
     def reported(self, report: CancelReport) -> None:
-        """The ledger has it."""
+        """Record that the ledger has committed the report."""
         for key in report.begun:
             self._begun.pop(key, None)
 
     def renewed(self) -> None:
-        """The node has another session: what was reported under the former one is to be said again."""
+        """Report the started tasks again, because the node has a new session."""
         self._begun.update((key, None) for key, one in self._keys.items() if one.is_reported)
 
     def _take_back(self, key: int, runs: bool, wish: Wish, orders: Interrupts, now: float) -> None:
