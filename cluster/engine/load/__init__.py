@@ -1,1 +1,1 @@
-"""Flow control: how many records are fetched, and when submits are refused."""
+"""Load accounting: backlog counts, admission control, shares of cluster-wide limits, and run statistics."""

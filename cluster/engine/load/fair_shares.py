@@ -1,8 +1,8 @@
-"""What a node asks of a total that all nodes share, and how much of it it uses meanwhile (pure).
+"""Decides how much of a cluster-wide limit a node requests, and how much of it the node may use now (pure).
 
-Nobody gives anything back while nobody is short of it: a share that was held once costs nothing more. When a node could use more than is
-free, each is entitled to an equal part, and who holds more starts no further task until enough have ended to give the rest back. What
-cannot be divided goes to the nodes by turns, so that of a total of one each has its time.
+A node keeps its share while no other node needs more, so a steady load costs no Raft entries. When demand exceeds the
+limit, each node is entitled to an equal part. A node that holds more starts no tasks until enough have ended to release
+the excess. The indivisible remainder rotates among the nodes, so that each gets a turn even if the limit is one.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.consensus import Share
 
 
 class Used(NamedTuple):
-    """Of one handler on this node. `limit`: so many might run when the others were counted."""
+    """One handler's tasks on this node. `limit` is the local limit that applied when they were counted."""
 
     queued: int = 0
     running: int = 0
@@ -22,7 +22,7 @@ class Used(NamedTuple):
 
 
 class Asked(NamedTuple):
-    """`limit`: so many may run here from now on. `hold`, `wanted`: what the ledger is to be told."""
+    """The new local `limit`, and the share to `hold` and the demand (`wanted`) to report to the ledger."""
 
     limit: int
     hold: int
@@ -30,8 +30,16 @@ class Asked(NamedTuple):
 
 
 def ask(total: int, own: int, mine: Share, others: Mapping[int, Share], used: Used, turn: int) -> Asked:
-    """`own`: this node's session; `mine`: what it was given, and said that it wants. `others`: by session. `turn`: a number that rises now
-    and then, about the same on all nodes."""
+    """Return this node's next limit and request.
+
+    Args:
+        total: The cluster-wide limit.
+        own: This node's session.
+        mine: This node's share and demand in the ledger.
+        others: The other nodes' shares and demands, by session.
+        used: This node's current usage.
+        turn: A counter that increases periodically and is about the same on all nodes.
+    """
     wanted = min(total, used.queued + used.running)
     is_any_short = any(share.wanted > share.held for share in others.values())
     if not is_any_short and wanted <= mine.held <= total:
@@ -43,7 +51,7 @@ def ask(total: int, own: int, mine: Share, others: Mapping[int, Share], used: Us
 
 
 def entitled(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:
-    """An equal part for each, nobody gets more than it wants, and what is left over goes to the others."""
+    """Divide `total` with max-min fairness: equal parts, capped at each session's demand. `turn` rotates the rest."""
     parts = dict.fromkeys(wants, 0)
     short = sorted(session for session, wanted in wants.items() if wanted)
     left = total

@@ -1,6 +1,6 @@
-"""The last hour of a node in short periods: how many runs began and ended in each, and how long they took (pure).
+"""Keeps a node's run counts and durations for the last hour, in short periods (pure).
 
-It is fed the totals since the start now and then, and keeps what was added between two looks.
+The caller periodically passes in the totals since the node started, and the history stores their differences.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ PERIODS_KEPT = 180  # an hour
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunTotals:
-    """`runs`: how long they took; `waits`: how long tasks had waited when they began."""
+    """Run counts, with histograms of the run times (`runs`) and of the waits before a start (`waits`)."""
 
     started: int = 0
     done: int = 0
@@ -52,7 +52,10 @@ class RunTotals:
 
 
 class RunHistory:
-    """One thread looks, others may read. A period begins at a multiple of `PERIOD_MS`, so that those of all nodes can be added up."""
+    """The recent periods. One thread calls `look`, and other threads may read.
+
+    Periods start at multiples of `PERIOD_MS`, so that those of all nodes can be summed.
+    """
 
     def __init__(self) -> None:
         self._ended: deque[tuple[int, RunTotals]] = deque(maxlen=PERIODS_KEPT)
@@ -62,7 +65,7 @@ class RunHistory:
         return now_ms // PERIOD_MS * PERIOD_MS != self._begin_ms
 
     def look(self, totals: RunTotals, now_ms: int) -> None:
-        """Ends the period before, if a new one has begun."""
+        """Close the current period if a new one has started."""
         if not self.is_due(now_ms):
             return
         if self._begin_ms:
@@ -70,6 +73,6 @@ class RunHistory:
         self._begin_ms, self._before = now_ms // PERIOD_MS * PERIOD_MS, totals
 
     def periods(self, totals: RunTotals, after_ms: int) -> list[tuple[int, RunTotals]]:
-        """Begin and content of those that began later than `after_ms`, oldest first; the last one is still going on."""
+        """Return the start and totals of each period that started after `after_ms`. The last one is still open."""
         found = [*self._ended, (self._begin_ms, totals.since(self._before))]
         return [(begin_ms, content) for begin_ms, content in found if begin_ms > after_ms]
