@@ -1,1 +1,1 @@
-"""What `cluster` replicates through the ledger, one table a file."""
+"""The tables that `cluster` replicates through the ledger, with their commands and helpers."""

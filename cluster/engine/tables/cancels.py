@@ -1,12 +1,13 @@
-"""Cancellations on their way: which keys are unwanted, and which nodes have looked whether they have them in hand (pure).
+"""The replicated table of pending cancellations, and of the sessions that have acknowledged them (pure).
 
-A first run of an at-least-once task meets no consensus before it begins, so that a mark alone would say "cancelled" of what runs at this
-moment. Therefore a key is *unwanted* first. From the moment at which a node has applied that, it begins no unwanted task, and it gives
-back or interrupts those that it has in hand; then it reports that it has *looked*, and which of them had begun. When every open session
-has looked, the key may be marked cancelled, and it is true (`engine/cancels/`).
+The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
+A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or
+interrupts those in flight. It then acknowledges the change (`looked`) and reports which of the tasks had started. Once
+every open session has acknowledged, the key can safely be marked as cancelled (`engine/cancels/`).
 
-An unwanted key stays so until it is executed, however that comes, and all open sessions have looked. A node that reads its record drops
-it. So an unfinished cancellation is not lost, and a node that lags behind hears of each key that it may have in hand.
+A key stays unwanted until it is executed, with any outcome, and all open sessions have acknowledged it. A node that
+reads its record drops the task. So an unfinished cancellation is not lost, and a lagging node learns of every key that
+it may have in flight.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ import msgpack
 from quorate.consensus import CommandRefused, Context
 
 OPCODE = 68
-KEYS_MAX = 4000  # of one command: 9 bytes each
-UNWANTED_MAX = 50_000  # at a time; the dictionary is copied with each change
-BEGUN_KEPT = 10_000  # the newest: of older ones it is forgotten that they had begun
+KEYS_MAX = 4000  # per command, at 9 bytes each
+UNWANTED_MAX = 50_000  # bounded because every change copies the dictionary
+BEGUN_KEPT = 10_000  # only the newest started keys are remembered
 
 
 class Wish(NamedTuple):
-    """`number`: of the change. `is_forced`: a run may be killed."""
+    """A cancellation request: the number of its change, and whether a running task may be killed."""
 
     number: int
     is_forced: bool
@@ -36,8 +37,14 @@ class Wish(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelsState:
-    """`number` counts changes. `unwanted`: by key. `looked`: open session -> the change up to which it has
-    looked. `begun`: key -> the session under which it had begun when it became unwanted. Maps are replaced, never changed."""
+    """An immutable state of the table.
+
+    Attributes:
+        number: The number of changes so far.
+        unwanted: The pending cancellations by key.
+        looked: By open session, the newest change that it has acknowledged.
+        begun: By key, the session in which the task had started when it was cancelled.
+    """
 
     number: int = 0
     unwanted: Mapping[int, Wish] = field(default_factory=lambda: MappingProxyType({}))
@@ -46,7 +53,7 @@ class CancelsState:
 
 
 class CancelsTable:
-    """`state` may be read by any thread. `on_change` is called on the ledger's thread and must only set or queue."""
+    """Any thread may read `state`. `on_change` is called on the Raft thread and must not block."""
 
     name = "cancels"
     version = 1
@@ -57,7 +64,7 @@ class CancelsTable:
         self.on_change: Callable[[], None] = lambda: None
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """-> the number of the newest change: a session that has looked up to there knows of these keys."""
+        """Return the number of the newest change. A session that has acknowledged it knows of these keys."""
         match command:
             case [int(), "unwanted", list(keys), bool(is_forced)] if _are_keys(keys):
                 self.state = _with_unwanted(self.state, keys, is_forced, context)
@@ -84,12 +91,12 @@ class CancelsTable:
 
 
 def unwanted(keys: Collection[int], *, is_forced: bool) -> list[Any]:
-    """For `KeyService.command`. Safe to repeat; keys that were never handed out, or are executed, are passed over."""
+    """Return the command that cancels keys. It is safe to repeat, and ignores unissued and executed keys."""
     return [OPCODE, "unwanted", list(keys), is_forced]
 
 
 def looked(session: int, number: int, begun: Collection[int]) -> list[Any]:
-    """For `KeyService.command`. Safe to repeat."""
+    """Return the command with which a session acknowledges the changes up to `number`. It is safe to repeat."""
     return [OPCODE, "looked", session, number, list(begun)]
 
 
@@ -127,7 +134,7 @@ def _with_looked(state: CancelsState, session: int, number: int, begun: list[int
 
 
 def _left(unwanted: Mapping[int, Wish], looked: Mapping[int, int], context: Context) -> dict[int, Wish]:
-    """Those that are not executed, or of which some session has not heard."""
+    """Return the cancellations whose keys are not executed, or that some open session has not acknowledged."""
     executed = context.executed.among(list(unwanted)) if unwanted else ()
     if not executed:
         return dict(unwanted)

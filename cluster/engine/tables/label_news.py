@@ -1,7 +1,8 @@
-"""Which of the labels that this node has learnt are news to the others. A pure core.
+"""Decides which of this node's labels have changed enough to be replicated (pure).
 
-News is what changes a decision of theirs: a lane that is new or another, a mean that has doubled or halved, or so many more runs behind a
-label that it should count for more when the nodes do not agree. So the ledger hears of a handler a few times a day, not a thousand times.
+A change matters if it can affect another node's decisions: the lane is new or different, the mean has doubled or
+halved, or the sample count, which is the label's weight when nodes disagree, has quadrupled. A handler therefore causes
+only a few ledger commands per day.
 """
 
 from __future__ import annotations
@@ -11,15 +12,18 @@ from collections.abc import Iterable, Mapping
 from quorate.cluster.engine.tables.labels import NAME_CHARACTERS_MAX, ROWS_A_COMMAND_MAX
 from quorate.executor import Label
 
-SURE_SAMPLES = 50  # before, a label is a guess
-SURE_LONG_SAMPLES = 3  # so many overruns are no accident
+SURE_SAMPLES = 50  # a label with fewer samples is unreliable
+SURE_LONG_SAMPLES = 3  # a few long runs are enough evidence for a long lane
 MEAN_FACTOR = 2.0
-MEAN_MIN_S = 0.001  # below, a factor of two makes no difference
+MEAN_MIN_S = 0.001  # changes below this mean do not matter
 SAMPLES_FACTOR = 4
 
 
 def worth_telling(own: Iterable[Label], told: Mapping[tuple[str, str], Label]) -> list[Label]:
-    """At most one command of them, lanes that changed first. `told`: (handler, kind) -> what this node has told before."""
+    """Return the labels to replicate, lane changes first, up to the size of one command.
+
+    `told` has the labels that this node has already replicated, by handler and kind.
+    """
     lanes: list[Label] = []
     rest: list[Label] = []
     for label in own:

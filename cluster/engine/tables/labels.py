@@ -1,10 +1,12 @@
-"""Labels: what each node has learnt of each (handler, kind), replicated, so that every node routes alike and a new one starts wise.
+"""The replicated table of each node's labels, so that all nodes route alike and a new node starts with known costs.
 
-A node tells its own rows; the *routing label* of (handler, kind) is the lane with most samples over all nodes, ties to long. The rows of a
-node that left the group are forgotten, or they would vote for ever.
-The rows are one mapping that is replaced as a whole and never changed: any thread may read it, and freezing it costs nothing. Its order is
-that of learning. When it is full, the row that was learnt longest ago goes, of the handler that has most of them: so a caller who makes up
-kinds without end drives out no others.
+Each node reports its own rows. The *routing label* of a handler and kind has the lane with the most samples over all
+nodes; a tie goes to the long lane. The rows of a node that has left the cluster are removed, or they would count
+forever.
+
+The rows are an immutable mapping in order of their last update, so any thread may read them and a snapshot needs no
+copy. When the table is full, the handler with the most rows loses its oldest. A caller that uses unlimited kinds
+therefore cannot evict the rows of other handlers.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ OPCODE = 64
 LEARN, FORGET = "learn", "forget"
 ROWS_MAX = 10_000  # about 3 MB; a handler has at most 65 rows from each node
 ROWS_A_COMMAND_MAX = 32
-NAME_CHARACTERS_MAX = 200  # of a handler, as in the executor; of a kind alike
+NAME_CHARACTERS_MAX = 200  # for handlers and kinds; the same as in the executor
 NODE_CHARACTERS_MAX = 255  # as in the ledger
 WHY_CHARACTERS_MAX = 300
 SECONDS_MAX = 1e9
@@ -36,14 +38,14 @@ _LANES = {lane.value: lane for lane in Lane}
 class LabelKey(NamedTuple):
     handler: str
     kind: str
-    node: str  # its address in the group
+    node: str  # its peer address
 
 
 Rows = Mapping[LabelKey, Label]
 
 
 class LabelsTable:
-    """`rows` may be read by any thread. `on_change` is called on the ledger's thread and must only set or queue."""
+    """Any thread may read `rows`. `on_change` is called on the Raft thread and must not block."""
 
     name = "labels"
     version = 1
@@ -55,7 +57,7 @@ class LabelsTable:
         self._rows_max = rows_max
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """-> how many rows there are now."""
+        """Apply a command and return the number of rows."""
         match command:
             case [int(), "learn", str(node), list(told)] if (
                 0 < len(node) <= NODE_CHARACTERS_MAX and 0 < len(told) <= ROWS_A_COMMAND_MAX
@@ -89,7 +91,7 @@ class LabelsTable:
         rows = dict(self.rows)
         for label in labels:
             key = LabelKey(label.handler, label.kind, node)
-            rows.pop(key, None)  # the newest stands last
+            rows.pop(key, None)  # move the row to the end
             rows[key] = label
         counts = Counter(key.handler for key in rows)
         while len(rows) > self._rows_max:
@@ -105,22 +107,22 @@ class LabelsTable:
 
 
 def learn(node: str, labels: Iterable[Label]) -> list[Any]:
-    """For `KeyService.command`."""
+    """Return the command that stores a node's labels."""
     return [OPCODE, LEARN, node, [_row(label) for label in labels]]
 
 
 def forget(nodes: Iterable[str]) -> list[Any]:
-    """For `KeyService.command`: nodes that left the group."""
+    """Return the command that removes the labels of nodes that have left the cluster."""
     return [OPCODE, FORGET, sorted(nodes)]
 
 
 def learnt_by(rows: Rows, node: str) -> dict[tuple[str, str], Label]:
-    """(handler, kind) -> what this node has told."""
+    """Return the labels that a node has reported, by handler and kind."""
     return {(key.handler, key.kind): label for key, label in rows.items() if key.node == node}
 
 
 def routing_labels(rows: Rows) -> list[Label]:
-    """One label for each (handler, kind), by all nodes: by it a task is routed, and a node begins."""
+    """Merge all nodes' labels into one per handler and kind, for routing tasks and as a new node's initial labels."""
     groups: dict[tuple[str, str], list[Label]] = {}
     for key, label in rows.items():
         groups.setdefault((key.handler, key.kind), []).append(label)
@@ -167,7 +169,7 @@ def _row(label: Label) -> list[Any]:
 
 
 def _label(row: Any) -> Label:
-    """Raises `CommandRefused`."""
+    """Validate and decode a row. Raises `CommandRefused`."""
     match row:
         case [str(handler), str(kind), str(lane), str(why), mean_s, p95_s, cpu_s, int(samples)] if (
             0 < len(handler) <= NAME_CHARACTERS_MAX

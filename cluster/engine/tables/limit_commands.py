@@ -102,7 +102,7 @@ class Change:
 
 
 def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change:
-    """Return the change that a user asks for in the words of the API. Raises `CommandRefused`."""
+    """Parse a change from the verb and subject strings of the API. Raises `CommandRefused`."""
     if verb not in _PUBLIC_VERBS:
         raise CommandRefused(f"unknown limit action {verb[:20]!r}: use one of {', '.join(_PUBLIC_VERBS)}")
     action = Verb(verb)
@@ -133,7 +133,7 @@ def read_command(fields: list[Any]) -> Change:
 
 
 def check(change: Change, *, is_in_force: bool) -> None:
-    """Raise `CommandRefused` if the change is invalid. Whatever `is_in_force` can be removed, even with an invalid name."""
+    """Raise `CommandRefused` if the change is invalid. Names are not checked if the entry `is_in_force` already."""
     verb, kind, name = change.verb, change.subject.kind, change.subject.name
     if (verb is Verb.SET) != (change.value is not None):
         raise CommandRefused(

@@ -32,11 +32,11 @@ HISTORY_MAX = 200
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitsState:
-    """What is in force, each with the change that caused it.
+    """The limits, pauses, purges, drains and renames in force, each with the change that caused it.
 
     Attributes:
         number: The number of changes since the cluster was created.
-        renames: By old and new name. Two nodes can rename one handler at the same time, so an old name may occur twice.
+        renames: By old and new name. Two nodes can rename one handler concurrently, so an old name may occur twice.
         is_typed: A typed command has changed the state, so no member needs snapshots in the format of 0.2 anymore.
     """
 

@@ -1,7 +1,7 @@
-"""Handler renames: tasks of a handler that no node has run under its new name.
+"""Handler renames: if no node has a task's handler, the task runs under the handler's new name.
 
-A rename has no effect while some node still has the old handler. Renames can form a chain: `resize` became `scale`, which
-became `picture`.
+A rename has no effect while some node still has the old handler. Renames can form a chain: `resize` became `scale`,
+which became `picture`.
 """
 
 from __future__ import annotations

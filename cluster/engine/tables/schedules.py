@@ -1,9 +1,11 @@
-"""Schedules: what recurs, up to when its fire times are decided, and which firings are not stored yet; replicated.
+"""The replicated table of schedules, their decided fire times, and the firings that are not stored in Kafka yet.
 
-Each fire time is decided exactly once, in order: it gets a key, or is skipped. A decision names the one that it follows (`after_ms`);
-what follows a decision that is no longer the newest is refused, so that a change of leader neither loses nor doubles a firing. A firing is
-*open* until a node tells that Kafka has acknowledged its record; a leader that finds it open stores it again, always under the same key.
-Rows are frozen values; only the ledger's thread changes the mapping that holds them.
+Each fire time is decided exactly once, in order: it gets a key or is skipped. A decision names its predecessor
+(`after_ms`) and is refused unless that is the newest decision, so a leader change neither loses nor duplicates a
+firing. A firing is *open* until a node confirms that Kafka has acknowledged its record. A leader that finds an open
+firing stores it again under the same key.
+
+Rows are immutable, and only the Raft thread changes the mapping that holds them.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ PIECE_ROWS = 256
 
 
 class SchedulesTable:
-    """`states` and `get` may be asked by any thread. `on_change` is called on the ledger's thread and must only set or queue."""
+    """Any thread may call `states` and `get`. `on_change` is called on the Raft thread and must not block."""
 
     name = "schedules"
     version = 1
@@ -46,11 +48,11 @@ class SchedulesTable:
 
     def __init__(self, on_change: Callable[[], None] = lambda: None, *, schedules_max: int = SCHEDULES_MAX) -> None:
         self._states: dict[str, ScheduleState] = {}
-        self._number = 0  # of the content that was added last
+        self._number = 0  # of the most recently added or replaced schedule
         self._on_change, self._schedules_max = on_change, schedules_max
 
     def states(self) -> dict[str, ScheduleState]:
-        """By name, as of one moment."""
+        """Return a consistent copy of the states, by name."""
         return self._states.copy()
 
     def get(self, name: str) -> ScheduleState | None:
@@ -80,7 +82,7 @@ class SchedulesTable:
                 raise CommandRefused("malformed command for schedules")
 
     def _add(self, schedule: Schedule, who: str, is_replacing: bool, now_ms: int) -> bool:
-        """-> whether it is new: the same content again changes nothing."""
+        """Add or replace a schedule. Return False if an identical one exists."""
         before = self._states.get(schedule.name)
         if before is not None and before.schedule == schedule:
             return False
@@ -91,7 +93,7 @@ class SchedulesTable:
         if before is None:
             self._make_room()
         self._number += 1
-        first_ms = 0 if schedule.at_ms else now_ms  # what is to run once is run also when its time is over
+        first_ms = 0 if schedule.at_ms else now_ms  # a one-time schedule is due even if its time has passed
         fresh = ScheduleState(
             schedule=schedule, number=self._number, who=who, added_ms=now_ms, changed_ms=now_ms, decided_ms=first_ms
         )
@@ -127,7 +129,7 @@ class SchedulesTable:
         return True
 
     def _run(self, state: ScheduleState, key: int, context: Context) -> int:
-        """One firing now, beside the fire times. Safe to repeat with the same key."""
+        """Add a manual firing, in addition to the fire times. It is safe to repeat with the same key."""
         if key in context.executed or any(key == one.key for one in (*state.open, state.last) if one):
             return key
         _check_keys([key], context)
@@ -165,7 +167,7 @@ class SchedulesTable:
         return True
 
     def _confirm(self, state: ScheduleState, keys: list[Any]) -> bool:
-        """False: all were confirmed before."""
+        """Record that Kafka has these firings. Return False if none of them was open."""
         if any(type(key) is not int for key in keys):
             raise CommandRefused("malformed keys of firings")
         told = set(keys)
@@ -203,7 +205,7 @@ class SchedulesTable:
 
 
 def add(schedule: Schedule, who: str, *, is_replacing: bool) -> list[Any]:
-    """This and the following: for `KeyService.command`."""
+    """Return the command that adds or replaces a schedule."""
     return [OPCODE, "add", schedule_row(schedule), who[:TEXT_CHARACTERS_MAX], is_replacing]
 
 
@@ -224,7 +226,7 @@ def run(name: str, key: int) -> list[Any]:
 
 
 def change(verb: str, name: str, key: int, who: str) -> list[Any]:
-    """What people ask for by a word. `key`: of the task that "run" makes. Raises `Refused`."""
+    """Return the command for a user's action. `key` is for the task that "run" creates. Raises `Refused`."""
     match verb:
         case "pause":
             return pause(name, who)
@@ -238,14 +240,14 @@ def change(verb: str, name: str, key: int, who: str) -> list[Any]:
 
 
 def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipped: Skipped | None) -> list[Any]:
-    """All fire times of `state` up to `through_ms` are decided: these are fired, the others skipped."""
+    """Return the command that decides all fire times up to `through_ms`: `firings` fire, and the rest are skipped."""
     flat = [number for one in firings for number in one]
     told = None if skipped is None else list(skipped)
     return [OPCODE, "fire", state.schedule.name, state.number, state.decided_ms, through_ms, told, flat]
 
 
 def overtake(state: ScheduleState) -> list[Any]:
-    """Afterwards a decision that was taken before on `state`, and is still on its way, is refused. Nothing is fired or skipped."""
+    """Return a command that fires nothing, but invalidates any decision on `state` that is still in flight."""
     return fire(state, state.decided_ms + 1, (), None)
 
 
@@ -259,7 +261,7 @@ def _check_keys(keys: Sequence[int], context: Context) -> None:
 
 
 def times_of(schedule: Schedule) -> tuple[object, ...]:
-    """When it fires: a change of only the rest neither loses a firing nor has one again."""
+    """Return the fields that determine the fire times. Changing other fields neither loses nor repeats a firing."""
     return schedule.cron, schedule.every_ms, schedule.at_ms, schedule.zone
 
 

@@ -19,7 +19,7 @@ def totals_of(state: LimitsState) -> Mapping[str, int]:
 
 
 def tenants_of(state: LimitsState) -> Mapping[str, int]:
-    """Return, by handler, how many tasks of each tenant may run at once."""
+    """Return, by handler, how many tasks of each tenant may run concurrently."""
     return state.values(Kind.TENANT)
 
 
