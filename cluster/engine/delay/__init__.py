@@ -1,1 +1,1 @@
-"""Delayed tasks, from tier to tier, until they are due."""
+"""Delayed tasks: moving them through the delay tiers, and dispatching them when they are due."""

@@ -1,8 +1,8 @@
-"""Was the wall clock set? Delayed tasks are due by it, so they come so much sooner or later (pure)."""
+"""Detects jumps of the wall clock, which make delayed tasks run early or late (pure)."""
 
 from __future__ import annotations
 
-# Between two looks, a quarter of a second apart; a clock that is only corrected moves a thousandth of that
+# The clocks are compared every 0.25 s. Gradual NTP corrections shift them by about a thousandth of this threshold.
 JUMP_S = 0.1
 
 
@@ -13,7 +13,7 @@ class ClockWatch:
         self._ahead_s = wall_s - monotonic_s
 
     def jumped_s(self, wall_s: float, monotonic_s: float) -> float:
-        """By how much it was set since the last look, backwards below 0; 0.0: it was not. Each jump is told once."""
+        """Return how far the wall clock has jumped since the last call: negative if backward, or 0.0 if not at all."""
         ahead_s = wall_s - monotonic_s
         jumped_s, self._ahead_s = ahead_s - self._ahead_s, ahead_s
         return jumped_s if abs(jumped_s) >= JUMP_S else 0.0

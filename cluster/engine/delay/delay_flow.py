@@ -30,16 +30,16 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.log_record import header_of
 from quorate.cluster.values.queues import QueueId
 
-TOGETHER_MS = 250  # heads that leave so soon leave now: pausing throws away what was read ahead
+TOGETHER_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
 MOVES_MAX = 10_000  # records sent and not acknowledged
-OPEN_OFFSETS_MAX = 200_000  # a partition; the heap may hold all of them
-ROOM_AGAIN_MS = 20  # between two looks for room
-RESUME_AGAIN_MS = 2000  # the client library may lose a seek: a record that was seen must come
-CLOCKS_MS = 1000  # a former owner's clock may have been ahead by so much
+OPEN_OFFSETS_MAX = 200_000  # per partition; the heap may hold all of them
+ROOM_AGAIN_MS = 20  # the interval between checks for free capacity
+RESUME_AGAIN_MS = 2000  # the Kafka client can lose a seek, so it is repeated until the known record arrives
+CLOCKS_MS = 1000  # how far a previous owner's clock may have been ahead
 
 
 class TierPartition(NamedTuple):
-    """A partition of the delay tiers. `assignment` numbers its ownership: only it may complete offsets."""
+    """A partition of a delay tier. `assignment` identifies one period of ownership, which alone completes offsets."""
 
     topic: str
     partition: int
@@ -47,7 +47,7 @@ class TierPartition(NamedTuple):
 
 
 class TierRecord(NamedTuple):
-    """A record as it was read. `placed_ms`: by the clock of the node that placed it."""
+    """A record of a delay tier. `placed_ms` is when it was written, by the clock of the node that wrote it."""
 
     offset: int
     placed_ms: int
@@ -56,7 +56,7 @@ class TierRecord(NamedTuple):
 
 
 class MovingRecord(NamedTuple):
-    """A record on its way to its next place."""
+    """A record that was read from a tier and whose offset is not completed yet."""
 
     spot: TierPartition
     offset: int
@@ -66,7 +66,10 @@ class MovingRecord(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Move:
-    """Duty: written to `topic`, acknowledged by all, then `kept`; tried again until then, unless its spot was revoked."""
+    """Write these records to `topic`, and call `kept` once all in-sync replicas have acknowledged them.
+
+    Retry a failed write unless its partition has been revoked.
+    """
 
     topic: str
     steps: Sequence[MovingRecord]
@@ -86,7 +89,7 @@ class RunHere:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
-    """Nothing more is wanted of it for now."""
+    """Stop reading the partition until the next `Resume`."""
 
     spot: TierPartition
 
@@ -123,7 +126,14 @@ class Routes:
 
 @dataclass(slots=True)
 class _Partition:
-    """`wait_s` None: the near topic. `since_ms`: when it was assigned. `next`: the offset that is expected. `wakes_ms`: while it sleeps."""
+    """The state of one owned tier partition.
+
+    Attributes:
+        wait_s: The tier's wait, or None for the `near` topic.
+        since_ms: When the partition was assigned.
+        next: The offset that is expected next.
+        wakes_ms: When to resume the partition, if it is paused.
+    """
 
     wait_s: int | None
     since_ms: int
@@ -133,9 +143,9 @@ class _Partition:
     window: OffsetWindow = field(default_factory=OffsetWindow)
     next: int | None = None
     wakes_ms: int | None = None
-    resumed_ms: int | None = None  # until something of it is read
-    gap: tuple[int, int] | None = None  # the last one: (expected, met)
-    is_cut: bool = False  # its log became shorter: what was read of it fires, and none of its offsets counts
+    resumed_ms: int | None = None  # set from a resume until the next record is read
+    gap: tuple[int, int] | None = None  # the last gap in the offsets: (expected, received)
+    is_cut: bool = False  # the log was truncated: records already read still fire, but no offset is committed
 
 
 class _Waiting(NamedTuple):
@@ -157,7 +167,7 @@ class DelayFlow:
 
     @property
     def near(self) -> int:
-        """How many wait for their last stretch here."""
+        """The number of tasks in the heap."""
         return len(self._heap)
 
     @property
@@ -172,7 +182,7 @@ class DelayFlow:
         return any(each.moving for spot, each in self._partitions.items() if spot.partition == number)
 
     def next_ms(self) -> int | None:
-        """When `tick` is next of use."""
+        """Return when `tick` should be called next."""
         hours = [each.wakes_ms for each in self._partitions.values() if each.wakes_ms is not None]
         if self._heap.next_ms is not None:
             hours.append(self._heap.next_ms)
@@ -189,15 +199,18 @@ class DelayFlow:
         self._heap.drop(lambda waiting: waiting.step.spot.partition == number)
 
     def cut(self, spot: TierPartition, fresh: TierPartition, now_ms: int) -> None:
-        """Its log became shorter, and new records have the offsets of lost ones: from here on they are those of `fresh`. What was read
-        before fires all the same, though Kafka may have lost it."""
+        """Handle a truncated log, in which new records reuse the offsets of lost ones.
+
+        New records belong to the assignment `fresh`. Records that were already read still fire, even if Kafka has lost
+        them.
+        """
         former = self._partitions[spot]
         former.is_cut, former.wakes_ms, former.resumed_ms = True, None, None
         self.assigned(fresh, former.wait_s, now_ms, is_clean=former.is_clean)
         self._partitions[fresh].is_leaving = former.is_leaving
 
     def revoked(self, spot: TierPartition) -> None:
-        """What it held is the next owner's, who reads it again."""
+        """Forget a partition and its waiting tasks. The next owner reads them again."""
         gone = [each for each in self._partitions if each[:2] == spot[:2]]
         for each in gone:
             del self._partitions[each]
@@ -205,10 +218,10 @@ class DelayFlow:
             self._heap.drop(lambda waiting: waiting.step.spot in gone)
 
     def read(self, spot: TierPartition, records: Sequence[TierRecord], now_ms: int) -> list[Instruction]:
-        """Records of one partition, in order."""
+        """Process records of one partition, in offset order."""
         partition = self._partitions.get(spot)
         if partition is None or partition.is_leaving or partition.wakes_ms is not None:
-            return []  # what was on its way when it fell asleep is read again
+            return []  # records that arrive during a pause are read again later
         steps: list[tuple[MovingRecord, Delayed]] = []
         out: list[Instruction] = []
         for record in records:
@@ -216,7 +229,7 @@ class DelayFlow:
             if expected is not None and record.offset < expected:
                 continue
             if expected is not None and record.offset > expected and partition.gap != (expected, record.offset):
-                # What was read before a seek took effect must not make others be passed over; the same gap again is a hole.
+                # A record fetched before a seek must not cause others to be skipped. A gap that recurs is real.
                 partition.gap = expected, record.offset
                 out.append(Resume(spot=spot, offset=expected))
                 break
@@ -238,7 +251,7 @@ class DelayFlow:
         return [*out, *self._climb(steps, now_ms)]
 
     def tick(self, now_ms: int) -> list[Instruction]:
-        """Fires what is due, wakes who sleeps."""
+        """Fire the due tasks, and resume the partitions whose pause is over."""
         out = self._fire(self._heap.pop(now_ms, max(0, MOVES_MAX - self._moving)))
         for spot in [spot for spot, each in self._partitions.items() if each.is_cut and not len(each.window)]:
             del self._partitions[spot]
@@ -274,7 +287,7 @@ class DelayFlow:
         return out
 
     def ran(self, steps: Sequence[MovingRecord]) -> None:
-        """These ran here, and are marked."""
+        """Complete the offsets of tasks that have run on this node and are marked."""
         for step in steps:
             self._complete(step)
 
@@ -284,20 +297,20 @@ class DelayFlow:
         return self._moves((self._places.tasks, step._replace(value=header + step.value)) for step in steps)
 
     def kept(self, steps: Iterable[MovingRecord]) -> None:
-        """Kafka has them in their next place."""
+        """Complete the offsets of moved records that Kafka has acknowledged."""
         for step in steps:
             self._count_move(step, -1)
             self._complete(step)
 
     def is_wanted(self, step: MovingRecord) -> bool:
-        """False: its spot was revoked; what was not acknowledged is left to the next owner. Then it counts as moving no more."""
+        """Return whether to retry a move. If its partition was revoked, count the move as ended and return False."""
         if step.spot in self._partitions:
             return True
         self._moving -= 1
         return False
 
     def to_commit(self) -> list[tuple[TierPartition, int]]:
-        """Offsets that have moved since the last `committed`."""
+        """Return the offsets that have advanced since the last call of `committed`."""
         whole = [(spot, partition) for spot, partition in self._partitions.items() if not partition.is_cut]
         found = [(spot, partition.window.to_commit()) for spot, partition in whole]
         return [(spot, offset) for spot, offset in found if offset is not None]
@@ -320,7 +333,10 @@ class DelayFlow:
     def _wakes_ms(
         self, partition: _Partition, record: TierRecord, delayed: Delayed | RecordError, more: int, now_ms: int
     ) -> int | None:
-        """When to look at it again; None: now is the time. Clocks differ: a head that is due waits for nothing."""
+        """Return until when to pause the partition, or None to process the record now.
+
+        Clocks differ between nodes, so a record never waits for its tier beyond its due time.
+        """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
             leaves = min(leaves_ms(partition.wait_s, record.placed_ms), delayed.due_ms)
             if leaves > now_ms + TOGETHER_MS:
@@ -338,7 +354,7 @@ class DelayFlow:
         )
 
     def _without_executed(self, steps: Sequence[tuple[MovingRecord, Delayed]]) -> list[tuple[MovingRecord, Delayed]]:
-        """The others' offsets complete."""
+        """Return the tasks that are not executed, and complete the offsets of the others."""
         if not steps:
             return []
         executed = self._executed([decode_key(step.key) for step, _ in steps])

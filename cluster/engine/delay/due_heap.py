@@ -1,7 +1,7 @@
-"""The last stretch: what is due soon, in due order, bounded in number and bytes (pure).
+"""A heap of the tasks that are due soon, bounded in number and bytes (pure).
 
-A heap of single integers, `due_ms << 24 | slot`: 56 bytes an entry, and no object is compared. Nothing leaves before its time has come
-by the clock that is passed in. When it is full its owner stops reading: Kafka keeps the rest, and only lateness grows.
+Each heap item is one integer, `due_ms << 24 | slot`, so it costs 56 bytes and no objects are compared. When the heap is
+full, the caller stops reading. The remaining tasks stay in Kafka and are only late.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class DueHeap(Generic[T]):
-    """Entries of any kind, each with when it is due and its size."""
+    """Entries of any type, each with a due time and a size."""
 
     def __init__(self, *, tasks_max: int = TASKS_MAX, bytes_max: int = BYTES_MAX) -> None:
         assert 0 < tasks_max <= _SLOTS, "a slot must fit its bits"
@@ -38,11 +38,11 @@ class DueHeap(Generic[T]):
 
     @property
     def next_ms(self) -> int | None:
-        """When the first of them is due."""
+        """The earliest due time, or None if the heap is empty."""
         return self._heap[0] >> SLOT_BITS if self._heap else None
 
     def push(self, due_ms: int, entry: T, size_bytes: int) -> None:
-        """Not when it is full."""
+        """Add an entry. The heap must not be full."""
         assert not self.is_full, "nothing may be read while the heap is full"
         if self._free:
             slot = self._free.pop()
@@ -54,7 +54,7 @@ class DueHeap(Generic[T]):
         heappush(self._heap, due_ms << SLOT_BITS | slot)
 
     def pop(self, now_ms: int, count_max: int) -> list[T]:
-        """What is due by now, in due order, at most so many."""
+        """Remove and return up to `count_max` due entries, earliest first."""
         found: list[T] = []
         end = (now_ms + 1) << SLOT_BITS
         while self._heap and self._heap[0] < end and len(found) < count_max:
@@ -62,7 +62,7 @@ class DueHeap(Generic[T]):
         return found
 
     def drop(self, is_gone: Callable[[T], bool]) -> None:
-        """Forgets those of which it is true."""
+        """Remove the entries for which `is_gone` returns true."""
         kept: list[int] = []
         for number in self._heap:
             slot = number & (_SLOTS - 1)

@@ -1,7 +1,7 @@
-"""Which keys stand where on the delay tiers, as far as one node has read it for those who asked (pure).
+"""An index of the keys on the delay tiers, which a node builds as it searches them for queries (pure).
 
-Two bytes a key: the records of a partition are read once, in *chunks* of which only the keys are remembered, as bits. Whoever asks for one
-of them again reads its chunk. What was completed is forgotten with the next question.
+Each partition is scanned once, in *chunks*. Only a bitmap of each chunk's keys is kept, at about two bytes per key. A
+later lookup rereads the chunk that contains the key. Chunks of completed records are dropped at the next query.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from pyroaring import BitMap64
 
 from quorate.cluster.values.records import PartitionId, Span
 
-CHUNK_RECORDS = 2_000  # read as a whole to find one of them: some milliseconds
-NEAR_RECORDS = 20_000  # read sooner than it is sought behind them
+CHUNK_RECORDS = 2_000  # a lookup reads a whole chunk, which takes a few milliseconds
+NEAR_RECORDS = 20_000  # reading through a gap of this size is faster than seeking past it
 
 
 @dataclass(slots=True)
@@ -27,23 +27,23 @@ class _Chunk:
 
 @dataclass(slots=True)
 class KeyIndex:
-    """For one thread at a time."""
+    """The chunks of each partition. Not thread-safe."""
 
     _chunks: dict[PartitionId, deque[_Chunk]] = field(default_factory=dict)
 
     def __len__(self) -> int:
-        """Records that are remembered."""
+        """Return the number of indexed records."""
         return sum(len(chunk.keys) for chunks in self._chunks.values() for chunk in chunks)
 
     def unread(self, place: PartitionId, first: int, end: int) -> Span:
-        """What is still to be read of a partition that stands from `first` up to `end` now. All below is forgotten."""
+        """Return the part of the offsets `[first, end)` that is not indexed yet, and drop the chunks below `first`."""
         chunks = self._chunks.setdefault(place, deque())
         while chunks and chunks[0].stop <= first:
             chunks.popleft()
         return Span(max(first, chunks[-1].stop) if chunks else first, end)
 
     def read(self, place: PartitionId, keys: Sequence[int], span: Span) -> None:
-        """The keys that stand there: the next ones of their partition."""
+        """Index the keys in `span`, which must follow the partition's previously indexed offsets."""
         chunks = self._chunks.setdefault(place, deque())
         if chunks and len(chunks[-1].keys) + len(keys) <= CHUNK_RECORDS:
             chunks[-1].keys |= BitMap64(keys)
@@ -52,7 +52,7 @@ class KeyIndex:
             chunks.append(_Chunk(*span, BitMap64(keys)))
 
     def spans(self, keys: Collection[int]) -> dict[PartitionId, list[Span]]:
-        """Where records of these keys stand, in order. What lies near together is one span."""
+        """Return the offset ranges that contain these keys, in order. Nearby ranges are merged."""
         wanted = BitMap64(keys)
         found: dict[PartitionId, list[Span]] = {}
         for place, chunks in self._chunks.items():
