@@ -1,1 +1,1 @@
-"""What nodes tell one another each second, and what follows from it."""
+"""Cluster membership: node status reports, health, partition assignment and the choice of voters."""

@@ -1,4 +1,4 @@
-"""What the cluster does now: two looks at its nodes, one after the other, as rates and sums (pure)."""
+"""Computes the cluster's current rates and totals from two consecutive samples of its nodes (pure)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.cluster.values.views import BacklogView, LanesView, NodeView, RunVi
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look:
-    """`at_s`: monotonic. `backlog`: of the whole cluster. `runs`: that ended lately, the newest first."""
+    """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first."""
 
     at_s: float
     nodes: Sequence[NodeView]
@@ -21,7 +21,7 @@ class Look:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeActivity:
-    """`ended_per_s`: tasks that it marked. `state`: "ready" or "not ready"."""
+    """One node's activity. `ended_per_s` counts the tasks that it marked, and `state` is "ready" or "not ready"."""
 
     name: str
     state: str
@@ -36,7 +36,11 @@ class NodeActivity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Activity:
-    """`needs`: how the cluster is, and what waits for an operator. `failed_per_s`: runs that are tried again, and tasks that died."""
+    """The cluster's activity.
+
+    `failed_per_s` counts retried runs and dead tasks. `needs` is the health summary, including anything that needs an
+    operator.
+    """
 
     ended_per_s: float
     failed_per_s: float
@@ -47,7 +51,7 @@ class Activity:
 
 
 def activity(before: Look, now: Look) -> Activity:
-    """A node that was restarted in between has done nothing yet."""
+    """Return the activity between two samples. A counter that was reset by a restart gives a rate of 0."""
     past_s = max(now.at_s - before.at_s, 1e-3)
     counted = {node.name: node.counters for node in before.nodes}
     lanes = {view.node: view for view in now.lanes}

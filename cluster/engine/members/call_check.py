@@ -1,4 +1,4 @@
-"""Whether a call fits a handler, as its versions in the cluster declare it: known at the submit, before anything is stored (pure)."""
+"""Checks a submitted call against the signatures of its handler in the cluster, before the task is stored (pure)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ from quorate.executor.payload import CallShape
 def refuse_call(
     handler: str, versions: Collection[str | None], call: CallShape, unsure: Sequence[str] = ()
 ) -> str | None:
-    """Why no version takes this call; None: one does, or may. `versions`: the parameters of each. `unsure`: names among the arguments that
-    may have been meant as options; a handler that swallows any name has no parameter of that name."""
+    """Return why no version of the handler accepts the call, or None if some version does or might.
+
+    `versions` has the parameters of each version, or None where they are unknown. `unsure` are keyword arguments that
+    may have been meant as submit options. They must match a named parameter; `**kwargs` is not enough.
+    """
     reasons: list[str] = []
     for parameters in versions:
         if parameters is None:

@@ -1,6 +1,6 @@
-"""What is wrong with a cluster or about to be, and what to do: made of what its nodes find around themselves (pure).
+"""Finds current and impending problems in the nodes' reports, and suggests a remedy for each (pure).
 
-What is *wrong* keeps something from working, or will lose something. The rest is said in time, and needs no hurry.
+A finding with `is_wrong` prevents something from working or will lose data. The others are early warnings.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from quorate.cluster.engine.members.health import is_upgrade_stalled, ledger_los
 from quorate.cluster.values.views import MachineView, NodeView
 
 MEBIBYTE = 1 << 20
-DISK_FREE_MIN = 1 << 30  # the journal takes 64 MiB at a time, and a snapshot as much as the ledger
+DISK_FREE_MIN = 1 << 30  # the journal allocates 64 MiB at a time, and a snapshot is as large as the ledger
 DISK_SHARE_MIN = 0.1
-DESCRIPTORS_MIN = 1024  # a quiet node has 400 open, most of them to Kafka
+DESCRIPTORS_MIN = 1024  # an idle node has 400 open, most of them to Kafka
 DESCRIPTORS_SHARE_MAX = 0.75
 MEMORY_SHARE_MAX = 0.9
 CORES_MIN = 1.0
-CLOCKS_APART_MS = 1_000  # purges, delays and the times in lists are off by so much
+CLOCKS_APART_MS = 1_000  # clock skew shifts purges, delays and displayed times
 CLOCKS_FAR_APART_MS = 30_000
 CERTIFICATE_SOON = timedelta(days=30)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """`about`: a node, or "cluster"."""
+    """One problem. `about` is a node, "cluster" or "Kafka"."""
 
     is_wrong: bool
     about: str
@@ -35,7 +35,7 @@ class Finding:
 
 
 def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: datetime) -> list[Finding]:
-    """What is wrong first. `machines`: with their clocks as at one moment."""
+    """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
     found = [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines)]
     found += [
         Finding(is_wrong=is_upgrade_stalled(nodes), about="cluster", sentence=line) for line in pending_upgrade(nodes)

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from quorate.cluster.values.views import NodeView
 
-COUNTED = {  # counter -> what is said of it; any node's is as good, the highest knows most
+COUNTED = {  # counter -> message; every node counts for the whole cluster, so the highest value is used
     "in_doubt": "tasks are in doubt and need your decision: see `quorate doubt list`",
     "dead_open": "tasks are in the dead-letter queue: see `quorate dead list`",
     "missing_handler": "tasks are waiting for a handler that no node has: see `quorate handlers list`",
@@ -23,15 +23,15 @@ COUNTED = {  # counter -> what is said of it; any node's is as good, the highest
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
     is_well: bool
-    nodes: int  # members that are known
+    nodes: int  # the number of known members
     ready: int
-    leader: str  # its name, "" if none leads
+    leader: str  # its name, or "" if there is no leader
     counts: dict[str, int]
     sentences: tuple[str, ...]
 
 
 def health(views: Sequence[NodeView]) -> Health:
-    """`views`: of the nodes that answer."""
+    """Summarize the cluster's health from the views of the nodes that responded."""
     members = {view.peer for view in views} | {peer.peer for view in views for peer in view.peers}
     ready = sum(view.ready for view in views)
     leader = next((view.name for view in views if view.is_leader), "")

@@ -16,10 +16,10 @@ from quorate.cluster.values.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.values.topics import DEFAULT_LANE
 
-KEYS_MAX = 500  # 10 kB a second to each peer
+KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100
 HANDLERS_MAX = 1000
-PARAMETERS_CHARACTERS_MAX = 20_000  # of all handlers; what is not told is taken to fit any call
+PARAMETERS_CHARACTERS_MAX = 20_000  # for all handlers together; a handler that is left out accepts any call
 NOTE_CHARACTERS_MAX = 100
 COUNTS_BYTES_MAX = 100_000
 _NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)

@@ -1,7 +1,8 @@
-"""Who votes: an odd number of nodes, seven at most. One that stays away gives its vote to a node that works without one (pure).
+"""Decides changes to the voters: an odd number, at most seven, in which a non-voting node replaces a lost one (pure).
 
-With every member that is lost for good fewer may be lost after it. So, where operators allow it, the leader first adds a node that is there
-and then removes the one that is away: the group is never smaller than it was, and never without the majority that each change needs.
+Each permanently lost voter reduces the number of further failures that the cluster tolerates. If operators allow it,
+the leader first adds a connected node and then removes the absent one. The group is therefore never smaller than
+before, and always has the quorum that each change needs.
 """
 
 from __future__ import annotations
@@ -9,18 +10,22 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-VOTERS_MAX = 7  # a majority of them has to agree on everything
+VOTERS_MAX = 7  # every change needs a quorum of them
 
 
 class Change(NamedTuple):
-    """One node more, or one less."""
+    """One voter to add or to remove."""
 
     add: str = ""
     remove: str = ""
 
 
 class Votes:
-    """An odd group gets the new member first, an even one loses the old: so whoever leads next goes on where the last leader ended."""
+    """Replaces voters that have been absent for `after_s`.
+
+    An odd-sized group adds a voter and an even-sized group removes one, so a new leader continues a replacement that
+    the previous leader started.
+    """
 
     def __init__(self, after_s: float) -> None:
         self._after_s = after_s
@@ -29,10 +34,10 @@ class Votes:
     def next(
         self, members: Collection[str], away: Collection[str], others: Collection[str], now: float
     ) -> Change | None:
-        """`away`: members to which the leader has no link. `others`: nodes that work without a vote."""
+        """Return the next change, if any. `away` are the disconnected voters, and `others` the non-voting nodes."""
         self._away_since = {one: self._away_since.get(one, now) for one in sorted(away)}
         lost = [one for one, since in self._away_since.items() if now - since >= self._after_s]
-        if not lost or 2 * len(away) >= len(members):  # those who are there are too few to agree
+        if not lost or 2 * len(away) >= len(members):  # the connected voters must form a quorum
             return None
         if len(members) % 2 == 0:
             return Change(remove=lost[0])
@@ -40,7 +45,7 @@ class Votes:
 
 
 def refuse_promotion(members: Collection[str], chosen: Collection[str], instead_of: str) -> str:
-    """Why the nodes `chosen` must not get votes, "" if they may. `instead_of`: who loses its vote for it, "" for nobody."""
+    """Return why `chosen` cannot become voters, or "" if they can. `instead_of` is the voter to replace, or ""."""
     after = {*members, *chosen} - {instead_of}
     if instead_of and instead_of not in members and not {*chosen} <= {*members}:
         return f"{instead_of} is not a voter, so it cannot be replaced; the voters are {', '.join(sorted(members))}"
