@@ -1,1 +1,1 @@
-"""How tasks ended: results, dead tasks and which of them were dealt with."""
+"""Queries about tasks: their status, results, history and dead-letter records."""

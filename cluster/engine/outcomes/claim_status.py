@@ -1,6 +1,6 @@
-"""What the ledger's entry of a claimed key says of where its task is (pure).
+"""Derives a task's status from its claim in the ledger (pure).
 
-The word of the ledger goes before what nodes tell of their hands: it is agreed, and they tell once a second.
+The claim takes precedence over the nodes' reports, because a quorum agreed on it and the reports can be a second old.
 """
 
 from __future__ import annotations
@@ -12,8 +12,11 @@ from quorate.consensus import Claim, ClaimState
 
 
 def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str, why: str) -> TaskStatus:
-    """`status`: by the word of the nodes. `is_open`: the session that claimed it may still run it. `node`: whose session that is. `why`: of
-    a key in doubt."""
+    """Return `status`, which comes from the nodes' reports, updated with the claim.
+
+    `is_open` is whether the claiming session may still run the task, and `node` is that session's node. `why` is the
+    reason if the task is in doubt.
+    """
     told = replace(status, attempt=claim.attempt, session=claim.session)
     match claim.state:
         case ClaimState.IN_DOUBT:
@@ -25,4 +28,4 @@ def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str
         case ClaimState.HELD:
             return replace(told, state=TaskState.WAITING, node=node or None, progress=None)
         case ClaimState.RELEASED:
-            return status  # withdrawn before it ran: it waits as any other
+            return status  # the claim was released before the run, so the task waits like any other

@@ -1,8 +1,9 @@
-"""Which records of the dead topic an operator is shown: one after another is looked at, some are taken (pure).
+"""Filters the records of the dead-letter topic for an operator's query (pure).
 
-A record is *dead* if its key was marked dead or abandoned in the ledger: one that was stored by a run whose node died before the mark,
-and that ran again and succeeded, is none. A record that is no task has no mark; it is known by its place. What was settled is passed
-over, except for those who name it by key or place. Of several records of one key one is taken.
+A record counts only if the ledger has marked its key as dead or abandoned. This excludes a task whose node died between
+the record and the mark, and that later succeeded. A record that is not a task has no mark, and is identified by its
+*place* (partition and offset). Settled records are skipped unless the query names their key or place. Each key is
+returned at most once.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ from quorate.cluster.values.records import StoredRecord
 from quorate.cluster.values.topics import PRIORITIES
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
 
-HISTORY = "history"  # option of an envelope: its attempts before the one that was the last
+HISTORY = "history"  # the envelope option that lists the attempts before the last one
 DEFAULT_PRIORITY = "normal"
-FINAL_FAILURES = ("dead", "abandoned")  # outcomes of keys
-SETTLED_BEFORE = "settled"  # where it does not matter how
+FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
+SETTLED_BEFORE = "settled"  # shown if the kind of settlement is not needed
 PAST_RUNS = (HISTORY, "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
-PAST_OPTIONS = (*PAST_RUNS, ASKED, EXPIRES, RETRY_OF)  # of the task that died
+PAST_OPTIONS = (*PAST_RUNS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundDead:
-    """`envelope` is None for a record that is no task. `priority`: of the topic where it stood."""
+    """A matching record. `envelope` is None if it is not a task, and `priority` is that of its original topic."""
 
     view: DeadView
     envelope: Envelope | None
@@ -36,8 +37,13 @@ class FoundDead:
 
 @dataclass(slots=True, kw_only=True)
 class DeadSearch:
-    """One call. `outcome_of(key)`: how it was marked, "" if it was not. `is_settled(key, place)`: as far as it is known beside the records
-    that are looked at. `submitted_before_ms`: what was submitted then or later is passed over, unless it is named."""
+    """The state of one search.
+
+    Attributes:
+        outcome_of: Returns the outcome with which a key was marked, or "".
+        is_settled: Returns whether a key or place is known to be settled, apart from the searched records.
+        submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them.
+    """
 
     chosen: DeadFilter
     limit: int
@@ -62,7 +68,7 @@ class DeadSearch:
                 self._dead(record, dead)
 
     def _settled(self, record: StoredRecord, settlement: Settlement) -> None:
-        """After the record that it is about, so that one may be among the found."""
+        """Apply a settlement. It follows its dead record in the topic, so that record may already have been found."""
         for name in (_key(record), settlement.place):
             if name in self.found:
                 one = self.found[name]
@@ -101,12 +107,12 @@ class DeadSearch:
 
 
 def is_task(key: bytes, dead: DeadRecord) -> int:
-    """The key of a dead record that is a task, 0 for any other."""
+    """Return the task key of a dead record, or 0 if the record is not a task."""
     return _task(StoredRecord(0, 0, 0, key, b""), dead)[0]
 
 
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
-    """The new task that does anew what the dead one, `key`, was to do."""
+    """Return the envelope of a new task that retries the dead task `key`."""
     kept = {name: value for name, value in envelope.options.items() if name not in PAST_OPTIONS}
     if ASKED in envelope.options:
         kept = {name: value for name, value in kept.items() if name != GUARANTEE}
@@ -121,7 +127,10 @@ def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
 
 
 def starts(places: Mapping[int, tuple[int, int] | None], named: list[tuple[int, int]]) -> dict[int, int] | None:
-    """Where to begin to look for keys, whose places are known or not, and places: partition -> offset. None: everywhere."""
+    """Return the offset at which to start the search in each partition, or None if all records must be searched.
+
+    `places` has the partition and offset of each requested key, where known. `named` are the requested places.
+    """
     first: dict[int, int] = {}
     for place in (*places.values(), *named):
         if place is None:

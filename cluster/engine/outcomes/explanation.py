@@ -1,6 +1,7 @@
-"""Why a task has not run yet, or ran twice, in sentences: from the facts that a node has gathered (pure).
+"""Explains a task's state in sentences, such as why it has not run or ran twice, for `quorate explain` (pure).
 
-Each sentence has a *code* for programs. The first says where the task is, those after it what else keeps it there, and what to do.
+Each sentence has a machine-readable *code*. The first says where the task is. The others give further obstacles and
+advice.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class TaskFacts:
 
 
 def explain(facts: TaskFacts, utc_offset_s: int) -> tuple[WhyView, ...]:
-    """Times as a clock shows them so far east of UTC."""
+    """Return the explanation, with times shown in the zone that is `utc_offset_s` east of UTC."""
     return tuple(WhyView(code=code, sentence=sentence) for code, sentence in _Words(facts, utc_offset_s).all())
 
 
@@ -109,7 +110,7 @@ class _Words:
                 yield from self._waits()
         yield from self._more_than_once()
 
-    # -- it waits
+    # -- waiting tasks
 
     def _waits(self) -> Iterator[tuple[str, str]]:
         facts, status = self._facts, self._facts.status
@@ -127,7 +128,7 @@ class _Words:
             yield self._queued()
 
     def _hurdles(self) -> Iterator[tuple[str, str]]:
-        """What would keep it from running, also when it is due."""
+        """Yield the obstacles that keep the task from running even when it is due."""
         facts, status = self._facts, self._facts.status
         if not facts.has_leader:
             yield (
@@ -191,7 +192,7 @@ class _Words:
             "or it was never submitted (a client reserved the key and did not use it, or the submit failed)",
         )
 
-    # -- a node has it
+    # -- dispatched tasks
 
     def _in_hand(self) -> Iterator[tuple[str, str]]:
         status, place = self._facts.status, self._facts.place
@@ -211,7 +212,7 @@ class _Words:
             yield from self._in_queue(place, where)
 
     def _in_queue(self, place: TaskPlace, where: str) -> Iterator[tuple[str, str]]:
-        """Of the node that has it."""
+        """Explain a task that is queued in this node's executor."""
         facts = self._facts
         if facts.paused:
             yield from self._hurdles()
@@ -255,7 +256,7 @@ class _Words:
         one = self._facts.longest
         return f". The longest-running task is {one.handler} {one.key} ({_span(one.running_s)})" if one else ""
 
-    # -- it has ended
+    # -- finished tasks
 
     def _dead(self) -> Iterator[tuple[str, str]]:
         status = self._facts.status
@@ -281,7 +282,7 @@ class _Words:
         return f" at {self._at(run.ended_ms)} on {run.node}{took}"
 
     def _more_than_once(self) -> Iterator[tuple[str, str]]:
-        """Runs to the end, beside the failures that are tried again as a matter of course."""
+        """Explain repeated runs: duplicate completions, attempts without an outcome, and earlier failures."""
         runs = [run for run in reversed(self._facts.runs) if run.attempt]
         ends = [run for run in runs if run.state == RunState.DONE]
         if len(ends) > 1:
@@ -307,10 +308,10 @@ class _Words:
                 f"the task failed {times} earlier and was retried; last error: {_line(failed[-1].error)}",
             )
 
-    # -- words
+    # -- formatting
 
     def _at(self, at_ms: int) -> str:
-        """Local time, with the day unless it is today, and how far away if that is to come."""
+        """Format a local time, with the date unless it is today, and with the remaining time if it is in the future."""
         at = datetime.fromtimestamp(at_ms / 1000, UTC).astimezone(self._zone)
         today = datetime.fromtimestamp(self._facts.now_ms / 1000, UTC).astimezone(self._zone).date()
         told = f"{at:%H:%M:%S}" if at.date() == today else f"{at:%Y-%m-%d %H:%M:%S}"

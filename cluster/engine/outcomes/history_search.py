@@ -1,7 +1,7 @@
-"""Which runs of the history somebody is shown: block after block is looked at, the newest first (pure).
+"""Filters the run history for a query, block by block, newest first (pure).
 
-A cursor is "OFFSET:ROW": the block where the next page begins, and how many of its first runs are not looked at yet. So any node can go on
-with a page that another one began.
+A cursor is "OFFSET:ROW": the block at which the next page starts, and how many of its first runs are still to be
+searched. Any node can therefore continue a search that another node started.
 """
 
 from __future__ import annotations
@@ -17,13 +17,17 @@ SAMPLED = (
     RunState.DONE,
     RunState.CANCELLED,
     RunState.EXPIRED,
-)  # states of which a part is left out when there are too many
-LATE_MS = 120_000  # a block may be stored so long after its runs ended: Kafka was away, or clocks differ
+)  # under high load, the history keeps only a sample of the runs in these states
+LATE_MS = 120_000  # tolerance between a block's timestamp and its runs, for Kafka outages and clock skew
 
 
 @dataclass(slots=True, kw_only=True)
 class HistorySearch:
-    """One call. `is_over`: older blocks have nothing of what is looked for. `unreadable`: records of no node, or of a newer one."""
+    """The state of one search.
+
+    `is_over` means that no older block can match. `unreadable` counts the records that are malformed or were written by
+    a newer version.
+    """
 
     chosen: TaskFilter
     limit: int
@@ -39,7 +43,7 @@ class HistorySearch:
         return len(self.found) >= self.limit
 
     def look(self, record: StoredRecord, rows: int | None = None) -> None:
-        """`rows`: only its first so many runs."""
+        """Search one block, or only its first `rows` runs."""
         chosen = self.chosen
         if record.stored_ms < chosen.since_ms - LATE_MS:
             self.is_over = True
@@ -62,7 +66,7 @@ class HistorySearch:
             self.left_out += block.left_out
 
     def _may_have(self, block: HistoryBlock) -> bool:
-        """By its index."""
+        """Return whether the block can contain a match, judging by its index."""
         chosen = self.chosen
         return (
             self._is_of_then(block)
@@ -72,7 +76,7 @@ class HistorySearch:
         )
 
     def _is_of_then(self, block: HistoryBlock) -> bool:
-        """Of the node and the time that are asked for."""
+        """Return whether the block matches the requested node and time range."""
         chosen = self.chosen
         is_before_end = not chosen.until_ms or block.first_ms < chosen.until_ms
         return chosen.node in ("", block.node) and block.last_ms >= chosen.since_ms and is_before_end
@@ -90,13 +94,13 @@ class HistorySearch:
 
 
 def refuse_filter(chosen: TaskFilter) -> None:
-    """Raises `Refused`."""
+    """Raise `Refused` if the filter names an unknown state."""
     if chosen.state not in ("", *RunState):
         raise Refused(f"unknown state {chosen.state[:20]!r}: use one of {', '.join(RunState)}")
 
 
 def parse_cursor(cursor: str) -> tuple[int, int] | None:
-    """(offset of the block, rows that are left of it, maybe none); None: from the newest on. Raises `Refused`."""
+    """Return a cursor's block offset and remaining rows, or None for the first page. Raises `Refused`."""
     if not cursor:
         return None
     place = parse_place(cursor)

@@ -1,10 +1,12 @@
-"""What tasks returned, as one node knows it: the newest values, where the older ones stand, and which are gone (pure).
+"""A node's index of task results: the newest values, the locations of older ones, and the expired keys (pure).
 
-Results live in Kafka for `ttl_s`. Of the newest the value is at hand; of all others it is known in which *chunk* of the topic they stand, a
-few bytes each, and a question reads that chunk. A task that returned None stores nothing, so "returned None" is an inference: the key was
-executed, all that was acknowledged has been read, and it is among neither. That must never be said of a result that has expired. So the
-keys of expired results are remembered as bits; and the *floor*, above all of them, is written into the topic now and then, so that a node
-that is started later, when Kafka has long deleted those records, says of keys below it that it does not know.
+Results are available for `ttl_s`. The newest values are cached. For the others, the index stores which *chunk* of the
+topic contains them, at a few bytes per key, and a lookup reads that chunk.
+
+A task that returns None stores no result. That outcome is inferred when the key is executed, all acknowledged records
+have been read, and the index does not have the key. An expired result must never be mistaken for None, so expired keys
+are kept in a bitmap. The *floor*, a key above all of them, is periodically written to the topic. A node that starts
+after Kafka has deleted those records then reports missing results below the floor as gone.
 """
 
 from __future__ import annotations
@@ -18,22 +20,22 @@ from pyroaring import BitMap64
 
 VALUES_MAX = 100_000
 VALUES_BYTES_MAX = 64 * 1024 * 1024
-CHUNK_RECORDS = 1_000  # read as a whole to find one of them: some hundredths of a second,
-CHUNK_BYTES = 2 * 1024 * 1024  # also where results are large
-RECORDS_MAX = 10_000_000  # in chunks, at some 3 bytes each; beyond, the oldest are gone before their time
+CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milliseconds
+CHUNK_BYTES = 2 * 1024 * 1024  # keeps that time short for large results
+RECORDS_MAX = 10_000_000  # at about 3 bytes each; beyond this, the oldest results expire early
 SLACK_MIN_S = 600.0
-CHUNK_SLACKS = 8  # a chunk holds results of so small a part of the slack, as it expires as a whole
+CHUNK_SLACKS = 8  # a chunk expires as a whole, so it spans at most the slack divided by this
 
 Item = TypeVar("Item")
 
 
 def slack_s(ttl_s: float) -> float:
-    """Kafka keeps results so much longer than they are shown: clocks differ, and the floor has to be told before they are deleted."""
+    """Return how long Kafka keeps expired results, to allow for clock skew and for the floor to be written first."""
     return max(SLACK_MIN_S, ttl_s / 8)
 
 
 class Span(NamedTuple):
-    """Offsets from `first` up to and without `stop`."""
+    """The offsets `[first, stop)` of one partition."""
 
     partition: int
     first: int
@@ -41,7 +43,11 @@ class Span(NamedTuple):
 
 
 class Found(NamedTuple):
-    """`spans`: where a value that is not at hand stands, the newest first. `is_gone`: it expired, or may have."""
+    """The result of a lookup.
+
+    `spans` are the ranges to read, newest first, if the value is not cached. `is_gone` means that the result has
+    expired or may have.
+    """
 
     value: bytes | None = None
     spans: tuple[Span, ...] = ()
@@ -95,9 +101,9 @@ class Newest(Generic[Item]):
 
 
 class ResultIndex:
-    """For one thread at a time. `floor`: above all keys whose results are known to be gone.
+    """The index. Not thread-safe. `floor` is above all keys whose results are known to be gone.
 
-    `now_ms` is the wall clock, `at_ms` that of the node which stored the result.
+    In its methods, `now_ms` is this node's wall clock, and `at_ms` is that of the node that stored the result.
     """
 
     def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS, records_max: int = RECORDS_MAX) -> None:
@@ -114,14 +120,14 @@ class ResultIndex:
         self.floor = 0
 
     def __len__(self) -> int:
-        """Records whose place is known."""
+        """Return the number of indexed records."""
         return self._records
 
     def has_expired(self, at_ms: int, now_ms: int) -> bool:
         return at_ms + self._ttl_ms <= now_ms
 
     def read(self, partition: int, offset: int, at_ms: int, key: int, value: bytes, now_ms: int) -> None:
-        """A result record, in the order of its partition."""
+        """Index a result record. The records of a partition must be passed in order."""
         if self.has_expired(at_ms, now_ms):
             self._let_go(BitMap64([key]))
             return
@@ -142,7 +148,7 @@ class ResultIndex:
                 self._drop_chunk()
 
     def miss_below(self, floor: int) -> None:
-        """Results of keys below may have been deleted before this node could read them."""
+        """Record that results of keys below `floor` may have been deleted before this node could read them."""
         self._unread_below = max(self._unread_below, floor)
         self.floor = max(self.floor, floor)
 

@@ -1,6 +1,6 @@
-"""Which dead records were dealt with: the view of a node, made of what it reads of the dead topic (pure).
+"""Tracks which dead-letter records an operator has settled, from the records of the dead-letter topic (pure).
 
-It keeps keys as bits, so a million settled tasks cost little, and says nothing of how; the topic knows.
+Keys are kept in bitmaps, so a million settled tasks cost little memory. Only the topic records how each was settled.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from pyroaring import BitMap64
 from quorate.cluster.engine.outcomes.dead_search import is_task
 from quorate.cluster.values.dead_record import DeadRecord, Settlement
 
-PLACES_MAX = 100_000  # of records that are no tasks: beyond, an old one may be shown again
+PLACES_MAX = 100_000  # settled records that are not tasks; beyond this, an old one may be listed again
 
 
 class SettledDead:
-    """For one thread at a time."""
+    """The dead and the settled keys. Not thread-safe."""
 
     def __init__(self) -> None:
         self._dead = BitMap64()
@@ -23,7 +23,7 @@ class SettledDead:
 
     def read(self, key: bytes, one: DeadRecord | Settlement) -> None:
         if len(key) > 8:
-            key = b""  # no key of a task
+            key = b""  # too long for a task key
         match one:
             case DeadRecord():
                 if task := is_task(key, one):
@@ -37,15 +37,15 @@ class SettledDead:
                     del self._places[next(iter(self._places))]
 
     def knows(self, key: int) -> bool:
-        """It stands in the dead topic, settled or not."""
+        """Return whether the dead-letter topic has a record of this key, settled or not."""
         return key in self._dead
 
     def has(self, key: int, place: str) -> bool:
-        """Key 0 is no task: its place tells."""
+        """Return whether a record is settled. One that is not a task has key 0 and is identified by `place`."""
         return key in self._settled if key else place in self._places
 
     def open_count(self) -> int:
-        """Tasks with an open dead record; a few of them may have succeeded after all."""
+        """Return the number of tasks with an unsettled dead record. A few of them may have succeeded later."""
         return len(self._dead) - len(self._settled)
 
     def open_keys(self) -> list[int]:
