@@ -180,7 +180,9 @@ class ResultIndex:
     def _close(self, partition: int) -> None:
         chunk = self._open.pop(partition)
         span = Span(partition, chunk.first, chunk.stop)
-        self._chunks.append(_Chunk(span, chunk.newest_ms, BitMap64(chunk.keys)))
+        keys = BitMap64(chunk.keys)
+        self._records -= len(chunk.keys) - len(keys)  # a task that ran twice has two records
+        self._chunks.append(_Chunk(span, chunk.newest_ms, keys))
 
     def _drop_chunk(self) -> None:
         chunk = self._chunks.popleft()

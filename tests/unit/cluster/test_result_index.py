@@ -106,6 +106,15 @@ def test_beyond_the_bound_the_oldest_places_are_gone_before_their_time() -> None
     assert seen.find(911, now_ms=1000).spans == (Span(0, 911, 921),)
 
 
+def test_repeated_results_of_a_key_do_not_use_up_the_bound() -> None:
+    seen = view(chunk_records=10, records_max=100)
+    for offset in range(1000):
+        seen.read(0, offset, 1000, 1 + offset // 2, b"r", now_ms=1000)
+    assert seen.find(500, now_ms=1000) == Found(b"r")
+    seen.expire(now_ms=10 * TTL_MS)
+    assert len(seen) == 0
+
+
 def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
     seen = view()
     seen.miss_below(100)
