@@ -7,13 +7,16 @@ import os
 import shutil
 import time
 import uuid
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka import Producer
 
 from bench.node_group import disk_directory
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
@@ -72,7 +75,7 @@ def task_record(queue: QueueId, *arguments: object) -> bytes:
 
 
 def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atomic: bool = False) -> None:
-    """Write `record` to the task log once per key, and wait until Kafka has acknowledged all copies.
+    """Write `record` to the task log once per key, in the partition that a node would choose, and wait for Kafka.
 
     With `is_atomic`, the records are written in one transaction, so that no consumer sees any before the last is
     stored.
@@ -83,20 +86,24 @@ def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atom
             "bootstrap.servers": kafka,
             "linger.ms": 5,
             "queue.buffering.max.messages": len(keys) + FILL_RECORDS,
-            "partitioner": "murmur2_random",
             "delivery.report.only.error": True,
             "on_delivery": lambda error, _: failed.append(str(error)),
             "log_level": 3,
             **({"transactional.id": f"{prefix}.fill"} if is_atomic else {"acks": "1"}),
         }
     )
+    topic = tasks_topic(prefix)
+    partitions = len(producer.list_topics(topic, timeout=FILL_WITHIN_S).topics[topic].partitions)
     if is_atomic:
         producer.init_transactions(FILL_WITHIN_S)
         producer.begin_transaction()
     queued = 0
     for start in range(0, len(keys), FILL_RECORDS):
-        records = [{"key": encode_key(key), "value": record} for key in keys[start : start + FILL_RECORDS]]
-        queued += producer.produce_batch(tasks_topic(prefix), records)
+        by_partition: defaultdict[int, list[dict[str, Any]]] = defaultdict(list)
+        for key in map(encode_key, keys[start : start + FILL_RECORDS]):
+            by_partition[partition_of(key, TASKS_TOGETHER, partitions)].append({"key": key, "value": record})
+        for partition, records in by_partition.items():
+            queued += producer.produce_batch(topic, records, partition=partition)
         producer.poll(0)
     left = producer.flush(FILL_WITHIN_S) + len(keys) - queued
     if left or failed:
