@@ -106,7 +106,7 @@ def _recovered(marked: Marked, asking: Any, call: Any, answers: Any) -> bool:
 def _stored(word: str) -> Concerns:
     """`word`: of the topic's name."""
 
-    def concerns(marked: Marked, _producer: Any, topic: str, records: Any, *_: Any) -> bool:
+    def concerns(marked: Marked, _producer: Any, topic: str, records: Any, *_: Any, **__: Any) -> bool:
         return word in topic.split(".") and any(key == marked.record_key for key, _ in records)
 
     return concerns

@@ -18,7 +18,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import NewTask, TaskState
-from quorate.executor import encode_arguments
+from quorate.executor import Guarantee, encode_arguments
 from tests.matrix.cells import Cell, End, Ending, Fault
 from tests.matrix.cluster import NAMES, Cluster
 from tests.matrix.desk import Held
@@ -202,10 +202,11 @@ class Striker:
         cluster, node = self._cluster, held.report.node
         cluster.send_signal(node, signal.SIGSTOP)
         began_s, ended_s = time.monotonic(), None
+        is_claimed = cell.guarantee is not Guarantee.AT_LEAST_ONCE  # a run without a claim does not depend on the lease
         try:
             if cell.point.who is Who.WORKER and cell.point.name != "begun":
                 held.let_go()
-            elif cell.point.name == "begun" and not held.await_gone(WORKER_ENDS_S):
+            elif cell.point.name == "begun" and is_claimed and not held.await_gone(WORKER_ENDS_S):
                 raise Lives(f"{cell.name}: a worker outlived the lease of its node")
             with cluster.client_of([name for name in NAMES if name != node]) as client:
                 least_s, most_s = PAUSED_S

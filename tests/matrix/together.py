@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 from tests.matrix.cells import Cell, Ending
 from tests.matrix.cluster import Cluster, NotReady
-from tests.matrix.real import NotReached, Striker
+from tests.matrix.real import Lives, NotReached, Striker
 
 Played = tuple[Ending, float] | str  # how it ended and after how long, or why it says nothing
 
@@ -22,7 +22,7 @@ def play_in_one_cluster(cells: Sequence[Cell]) -> list[Played]:
         for place, cell in enumerate(cells):
             try:
                 struck = striker.play(cell)
-            except (NotReached, NotReady) as error:
+            except (Lives, NotReached, NotReady) as error:
                 played[place] = str(error)
             else:
                 keys[place] = struck.key
