@@ -125,8 +125,7 @@ def test_a_time_limit_is_an_attempt(ground: Ground) -> None:
 def test_retries_wait_in_kafka_while_the_node_is_killed(ground: Ground) -> None:
     # Given: tasks that have failed once and wait for their next attempt
     keys = [ground.submit("comes_back_later", 8.0) for _ in range(20)]
-    bystanders = [ground.submit("fails_once_for_all") for _ in range(20)]
-    ground.ended(*bystanders)  # of the same lane, submitted later: so all have begun, and failed
+    until(lambda: ground.client.group(keys).progress().retrying == len(keys), "the ledger has every failure")
     assert all(ground.attempts(key) == [1] for key in keys)
     # When
     ground.cluster.kill("node1")
