@@ -176,7 +176,7 @@ class Site:
                 process.rlimit(resource, before)
 
     def await_ends(self, names: Sequence[str]) -> None:
-        """Wait for these nodes to exit by themselves. Raises `Unavailable`."""
+        """Wait for these nodes to exit, without sending a signal. Raises `Unavailable` on timeout."""
         deadline = time.monotonic() + LEDGER_S
         while running := [name for name in names if self._process(name) is not None]:
             if time.monotonic() >= deadline:

@@ -14,8 +14,9 @@ worker process, and returns `RegisteredHandler` objects or raises `HandlerLoadEr
 so that other runners do not pay for them. The runner provides timeouts, measurements, output capture, leases and
 retries. Set `form` if the code needs a particular type of runner.
 
-A remote source is not loaded here. Its runners connect (`Scheduler.arrived`) and disconnect by themselves. Remote
-workers with the same handlers share a source, so its name and version must identify those handlers.
+The executor does not load a remote source or start its runners. Remote workers open and close their own connections
+(`Scheduler.arrived`). Workers with the same handlers share a source, so its name and version must identify those
+handlers.
 """
 
 from __future__ import annotations

@@ -7,8 +7,8 @@ already imported the worker's modules, but no handlers, and forks a worker in a 
 exit status to the node. Workers do not depend on it, and the node starts a new one if it dies.
 
 Each worker leads a process group that is killed when the worker exits, so a handler's subprocesses do not outlive it
-unless they have their own session. The fork server also kills a worker whose task outlives its lease. Workers normally
-exit by themselves in that case, but cannot while C code holds the GIL, and the node may be suspended.
+unless they have their own session. The fork server also kills a worker whose task outlives its lease. This is a
+fallback: the worker cannot enforce the lease while C code holds the GIL, and the node cannot while it is suspended.
 
 When the node is gone, the fork server gives the workers a moment to exit and kills the rest. It then executes the
 node's *last will*, an optional command, but only if the kernel confirms that all workers and the node have exited.

@@ -17,7 +17,7 @@ _log = logging.getLogger("quorate.tasks")
 
 
 class FailureLog:
-    """For one thread, but others may copy the counts. Only the first line of an error is logged."""
+    """Logs the first line of each error. One thread records failures, and any thread may copy the counters."""
 
     def __init__(self) -> None:
         self._second, self._said, self._unsaid = 0, 0, 0
