@@ -7,7 +7,7 @@ import time
 import zlib
 from pathlib import Path
 
-from quorate.executor import Context, handler
+from quorate.executor import Context, Retry, checks, handler
 
 NODE_VARIABLE = "TEST_NODE"
 NODE = os.environ.get(NODE_VARIABLE, "")
@@ -39,6 +39,23 @@ def job(log: str, context: Context, gate: str = "", seconds: float = 0.0) -> Non
 @handler(lane="cpu-long")
 def other_job(log: str, context: Context) -> None:
     _start(log, context)
+
+
+def _is_never_done(log: str, context: Context) -> bool:
+    return False
+
+
+@handler(
+    lane="io-short",
+    guarantee="exactly-once",
+    check=checks.callback(_is_never_done, settle_s=1.0),
+    retry=Retry(max_attempts=2, base_s=0.01),
+)
+def second_try(log: str, context: Context) -> None:
+    """Fail the first attempt. The second then waits a second for its check, and meanwhile needs no worker."""
+    _start(log, context)
+    if context.attempt == 1:
+        raise ConnectionError("the first attempt fails")
 
 
 if NODE in ("node3", "node4"):

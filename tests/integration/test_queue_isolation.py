@@ -97,6 +97,17 @@ def test_a_limited_backlog_does_not_delay_another_handler_in_its_lane(
     purge(cluster, "bulk", backlog)
 
 
+def test_a_retry_gets_back_the_share_of_a_cluster_wide_limit_that_was_lost_while_it_waited_for_its_check(
+    cluster: QueuedCluster,
+) -> None:
+    claimed = sum(cluster.counted("claimed"))
+    keys = cluster.submit("second_try", 1)
+    until(lambda: sum(cluster.counted("claimed")) >= claimed + 2, "the second attempt is claimed")
+    cluster.limit("total:second_try", 1)  # no node has a share of a new limit
+    cluster.client.wait(keys, WITHIN_S)
+    assert (cluster.states(keys), len(cluster.starts(keys))) == ({TaskState.DONE}, 2)
+
+
 def test_the_backlog_of_a_missing_handler_delays_nothing(cluster: QueuedCluster) -> None:
     backlog = cluster.client.reserve(BACKLOG)
     cluster.store("removed", backlog)

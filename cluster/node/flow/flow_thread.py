@@ -71,7 +71,8 @@ class FlowThread:
 
     Attributes:
         is_resting: Set this to start no more tasks here. Waiting tasks are still lent.
-        waiting: How many tasks wait here or are on offer, by handler and kind.
+        waiting: How many tasks wait outside the executor or are on offer, by handler and kind. This demand decides the
+            node's shares of cluster-wide limits and the size of its pools.
         tenant_news: Set when `allot_tenants` should be called soon.
     """
 
@@ -265,7 +266,9 @@ class FlowThread:
             self.tenant_news.set()
         if now >= self._publish_s:
             self._publish_s, state = now + TICK_S, self._tasks.state
-            waiting = self._queues.waiting() if self._may_start() else {}
+            waiting = self._tasks.waiting()
+            if self._may_start():
+                waiting += self._queues.waiting()
             paused, handlers = state.rules.paused, self._context.executor.handlers
             self.waiting = {
                 work: count for work, count in waiting.items() if work[0] in handlers and work[0] not in paused

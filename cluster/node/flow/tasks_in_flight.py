@@ -156,6 +156,10 @@ class TasksInFlight:
             capacity.reserve(task.handler, task.kind, 1)
         return capacity
 
+    def waiting(self) -> Counter[tuple[str, str]]:
+        """Return how many delivered tasks wait for room in the executor, by handler and kind."""
+        return Counter((task.handler, task.kind) for task in self._pending)
+
     def _report_fast_path(self, now: float) -> None:
         if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
             self._is_fast_path_busy = is_busy
