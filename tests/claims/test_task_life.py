@@ -407,6 +407,20 @@ def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:
     assert not flow.core.is_isolating
 
 
+def test_suspects_that_would_survive_another_death_run_together_but_not_beside_one_in_isolation() -> None:
+    patient = replace(LEAST, deaths_max=4)
+    flow = Flow()
+    arrived = Arrived(records=[suspect(2, terms=patient), suspect(3, terms=patient)])
+    assert flow.hear(FastPathBusy(is_busy=True), arrived) == [Claim(pairs=[(2, 3), (3, 3)])]
+    assert not flow.core.is_isolating
+
+    arrived = Arrived(records=[suspect(1, terms=patient, deaths=3), suspect(4, terms=patient)])
+    assert flow.hear(FastPathBusy(is_busy=False), arrived) == []
+    assert flow.hear(claimed(ClaimKind.EXECUTED, key=2)) == [Complete(place=PLACE, offsets=[2])]
+    assert flow.hear(claimed(ClaimKind.EXECUTED, key=3)) == [Complete(place=PLACE, offsets=[3]), Claim(pairs=[(1, 3)])]
+    assert flow.hear(claimed(ClaimKind.EXECUTED)) == [Complete(place=PLACE, offsets=[1]), Claim(pairs=[(4, 3)])]
+
+
 def test_a_long_task_delays_suspects_and_fetching_only_for_a_bounded_time() -> None:
     flow = Flow()
     flow.hear(FastPathBusy(is_busy=True), Arrived(records=[suspect(1), suspect(2)]))

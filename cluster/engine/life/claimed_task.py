@@ -17,7 +17,7 @@ from quorate.executor import Guarantee, Task
 from quorate.executor.retries import DEATHS
 
 HISTORY_MAX = 12  # events kept per task, for debugging
-SUSPECT_DEATHS = 2  # a task that was in flight during this many node deaths runs in isolation
+SUSPECT_DEATHS = 2  # a task that was in flight during this many node deaths may be their cause
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,11 +63,16 @@ class Record(NamedTuple):
         """Whether the task is suspected of killing its node (see `isolation.py`)."""
         return self.deaths >= SUSPECT_DEATHS
 
+    @property
+    def needs_isolation(self) -> bool:
+        """Whether one more node death would dead-letter the task."""
+        return self.deaths + 1 >= self.terms.deaths_max
+
 
 class State(enum.Enum):
     """The step that a task is waiting for. Only one step is in progress, so an event for another state is stale."""
 
-    SUSPECTED = "waiting to run in isolation"  # without a claim
+    SUSPECTED = "waiting for its turn as a suspect"  # without a claim
     CLAIMING = "claiming"
     SETTLING = "settling"  # waiting until its check is due
     CHECKING = "checking"

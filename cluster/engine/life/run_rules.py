@@ -20,7 +20,7 @@ from quorate.executor import Answer, Guarantee
 
 ABANDONED = "abandoned: "  # starts the reason in a dead record; a rebuilt ledger reads the outcome from it
 LOST = "its outcome is unknown"
-SUSPECTED = "its node died repeatedly while it was in flight, so it runs in isolation next"
+SUSPECTED = "its node died repeatedly while it was in flight, so it is suspected of causing the deaths"
 
 
 class RunRules:
@@ -105,16 +105,16 @@ class RunRules:
             )
 
     def _run_unless_poison(self, task: ClaimedTask) -> None:
-        """Count the node deaths that the task was part of. Only a death in isolation is held against it."""
+        """Count the node deaths that the task was part of. Only a death in isolation dead-letters it."""
         record, steps = task.record, self._steps
         if not task.lost_attempts or task.is_unwanted:
             steps.run(task)
-        elif record.is_suspect and record.deaths + 1 >= record.terms.deaths_max:
+        elif record.needs_isolation:
             steps.store_dead(
                 task, f"its node died {record.deaths + 1} times, the last time while the task ran in isolation"
             )
         elif record.is_suspect:
-            steps.store_retry(task, 0.0, "its node died while it ran in isolation", rule=None, deaths=record.deaths + 1)
+            steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=record.deaths + 1)
         elif record.deaths + task.lost_attempts >= SUSPECT_DEATHS:
             steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=SUSPECT_DEATHS)
         else:

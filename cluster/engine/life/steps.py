@@ -29,9 +29,9 @@ class Steps:
     def claim(self, task: ClaimedTask) -> None:
         """Ask the ledger for the key. A suspect first waits for its turn, unless it is cancelled and will not run."""
         isolation = self._store.isolation
-        if task.record.is_suspect and isolation.current != task.key and not task.is_unwanted:
+        if task.record.is_suspect and task.key not in isolation.admitted and not task.is_unwanted:
             task.state = State.SUSPECTED
-            isolation.add(task.key, self._store.now)
+            isolation.add(task.key, self._store.now, needs_isolation=task.record.needs_isolation)
             return
         task.state = State.CLAIMING
         self.out.claims.append((task.key, task.record.after))

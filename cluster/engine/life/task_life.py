@@ -212,7 +212,7 @@ class TaskLife:
                 self._store.is_fast_path_busy = event.is_busy
             case _:
                 assert_never(event)
-        if (suspect := self._store.isolation.admit(now, self._store.is_busy)) is not None:
+        while (suspect := self._store.isolation.admit(now, self._store.is_busy)) is not None:
             self._steps.claim(self._store.tasks[suspect])
         return self._steps.out.instructions(self._store.session)
 

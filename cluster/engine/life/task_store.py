@@ -93,4 +93,4 @@ class TaskStore:
                 assert task.attempt == 0
             assert task.session <= self.session
         assert self.isolation.waiting.keys() == {key for key, t in self.tasks.items() if t.state is State.SUSPECTED}
-        assert self.isolation.current is None or self.isolation.current in self.tasks
+        assert self.isolation.admitted.keys() <= self.tasks.keys()
