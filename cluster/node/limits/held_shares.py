@@ -2,6 +2,9 @@
 
 The ledger ensures that the shares never add up to more than the total. Only one request is outstanding at a time, so
 that a late request cannot take effect after its successor.
+
+If the session closes during a request, the key service sends the request again in the next session. A new session can
+therefore start with the shares of the last request.
 """
 
 from __future__ import annotations
@@ -37,17 +40,25 @@ class HeldShares:
         self.session = 0
         self._shares: dict[str, Share] = {}  # as granted by the ledger, less what was returned since
         self._open: _Open | None = None
+        self._last_rows: Sequence[ShareRow] = ()
+        self._is_new_session = False
 
     def is_leased(self) -> bool:
         """Return whether enough of the lease is left to start tasks under these shares. A new session resets them."""
         session, until_s = self._keys.lease()
-        if session != self.session:
-            self.session, self._shares, self._open = session, {}, None
+        if session != (former := self.session):
+            self.session, self._shares, self._is_new_session = session, {}, True
+            if former:  # the caller must stop using the former session's shares, even if `is_known` stays false
+                return False
         return bool(session) and until_s - time.monotonic() >= LEASE_LEFT_S
 
     def is_known(self) -> bool:
         """Try to resolve the outstanding request, and return whether there is none left."""
         self._answer()
+        if self._open is None and self._is_new_session:
+            self._is_new_session = False
+            shares = {row.name: self._keys.shares(row.name).get(self.session, NOTHING) for row in self._last_rows}
+            self._shares = {name: share for name, share in shares.items() if share != NOTHING}
         return self._open is None
 
     def mine(self, subject: str) -> Share:
@@ -69,6 +80,7 @@ class HeldShares:
                 rows.append(ShareRow(subject, totals[subject], one.hold, one.wanted))
                 self._shares[subject] = Share(min(mine.held, one.hold), one.wanted)
         if rows:
+            self._last_rows = rows
             self._open = _Open(rows, partial(_answered, rows, partial(self._keys.share, rows, timeout_s=TELL_S)))
             self._answer()
         return bool(rows)

@@ -1,0 +1,37 @@
+"""A node's shares of cluster-wide limits when its session is replaced."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from quorate.cluster.engine.load.fair_shares import Asked
+from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
+from quorate.consensus import KeyService, Share
+
+pytestmark = pytest.mark.integration
+
+OLD, NEW = "total:old", "total:new"
+
+
+def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_returned(tmp_path: Path) -> None:
+    with KeyService(free_addresses(1)[0], [], tmp_path) as keys:
+        keys.wait_ready()
+        held = HeldShares(keys)
+        assert held.is_leased()
+        assert held.is_known()
+        held.ask({OLD: 1}, {OLD: Asked(limit=0, hold=1, wanted=1)})
+
+        keys.close_session(held.session)  # as if the node had been suspended since `is_leased`
+        held.ask({NEW: 1}, {NEW: Asked(limit=0, hold=1, wanted=1)})
+        assert keys.session != held.session
+        assert list(keys.shares(NEW)) == [keys.session]
+
+        held.is_leased()
+        assert held.is_leased()
+        assert held.is_known()
+        assert (held.mine(OLD), held.mine(NEW)) == (NOTHING, Share(1, 1))
+        held.ask({NEW: 1}, {NEW: Asked(limit=0, hold=0, wanted=0)})
+        assert not keys.shares(NEW)
