@@ -36,6 +36,7 @@ class LimitsInForce:
         self._max_backlog_s = max_backlog_s
         self._applied = threading.Condition()
         self._tuning = threading.Lock()
+        self._tuned = self.applied  # ahead of `applied` while `apply` runs
         self._shares: Mapping[str, int] = {}  # of cluster-wide limits, by subject
 
     def _follow(self) -> None:
@@ -59,7 +60,8 @@ class LimitsInForce:
         state, before = self.table.state, self.applied
         if state.number == before.number:
             return
-        self._tune(executor, state)
+        self._tuned = state
+        self._tune(executor)
         handlers = set(state.paused_handlers() - before.paused_handlers())
         handlers |= dict(state.purged_handlers().items() - before.purged_handlers().items()).keys()
         lanes = dict(state.purged_lanes().items() - before.purged_lanes().items()).keys()
@@ -81,10 +83,11 @@ class LimitsInForce:
     def share(self, executor: Executor, shares: Mapping[str, int]) -> None:
         """Set this node's shares of the cluster-wide limits. Any thread may call this."""
         self._shares = shares
-        self._tune(executor, self.applied)
+        self._tune(executor)
 
-    def _tune(self, executor: Executor, state: LimitsState) -> None:
+    def _tune(self, executor: Executor) -> None:
         with self._tuning:
+            state = self._tuned
             executor.tune(within(state.for_executor(), totals_of(state), self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:

@@ -23,7 +23,7 @@ from quorate.cluster.engine.tables.renames import renames_of
 from quorate.cluster.engine.tables.totals import tenants_of, totals_of
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.consensus import CommandRefused, Context
-from quorate.executor import Lane
+from quorate.executor import Executor, Lane
 
 pytestmark = pytest.mark.unit
 
@@ -246,3 +246,25 @@ def test_the_listener_sees_the_new_rules() -> None:
     limits.on_change = lambda: seen.append(set(limits.rules().paused))
     limits.table.apply(command(parse_change("pause", "handler:pdf", None, "ann")), context(1))
     assert seen == [{"pdf"}]
+
+
+def test_a_share_that_changes_while_limits_are_applied_does_not_restore_the_old_limits() -> None:
+    limits = LimitsInForce(60)
+
+    class Interleaved(Executor):
+        """Runs the other thread's call in the middle of `apply`."""
+
+        def return_queued(self, *args: Any, **kwargs: Any) -> None:
+            super().return_queued(*args, **kwargs)
+            limits.share(self, {})
+
+    executor = Interleaved()
+    try:
+        limits.table.apply(command(parse_change("pause", "handler:pdf", None, "ann")), context(1))
+        limits.apply(executor)
+        limits.table.apply(command(parse_change("resume", "handler:pdf", None, "ann")), context(2))
+        limits.table.apply(command(parse_change("pause", "handler:mail", None, "ann")), context(3))
+        limits.apply(executor)
+        assert executor.limits.paused_handlers == {"mail"}
+    finally:
+        executor.stop()
