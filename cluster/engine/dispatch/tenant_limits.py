@@ -17,6 +17,8 @@ from quorate.cluster.values.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
+ROWS_MAX = 300  # per request
+NEW_MAX = 50
 AWAIT_S = 0.2
 TURN_S = 2.0  # a subject gives way after this long if others are waiting, or if the dispatcher has not asked for it
 
@@ -31,6 +33,26 @@ class Allotted(NamedTuple):
 
     totals: Mapping[str, int]
     asked: Mapping[str, Asked]
+
+    def next_request(
+        self, mine: Callable[[str], Share], others: Callable[[str], Mapping[int, Share]]
+    ) -> dict[str, Asked]:
+        """Return the subjects of the next request: shares to return, or else changed shares, or else new subjects.
+
+        New subjects are requested a few at a time, because the ledger refuses a request as a whole. A request for more
+        of a limit that is fully held is left out. It would be repeated, ahead of all new subjects, until a task ends.
+        """
+
+        def is_change(name: str, one: Asked) -> bool:
+            held, wanted = mine(name)
+            if one.wanted != wanted or one.hold < held:
+                return True
+            return one.hold > held and held + sum(share.held for share in others(name).values()) < self.totals[name]
+
+        changed = [name for name, one in self.asked.items() if is_change(name, one)]
+        less = [name for name in changed if self.asked[name].hold < mine(name).held]
+        known = [name for name in changed if any(mine(name))]
+        return {name: self.asked[name] for name in less[:ROWS_MAX] or known[:ROWS_MAX] or changed[:NEW_MAX]}
 
 
 @dataclass(slots=True)

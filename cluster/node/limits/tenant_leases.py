@@ -1,7 +1,7 @@
 """Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to (shell).
 
 The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
-more are requested. New names are requested a few at a time, because a request is refused as a whole.
+more are requested. `Allotted.next_request` chooses the content of each request.
 """
 
 from __future__ import annotations
@@ -11,15 +11,13 @@ from collections.abc import Callable
 
 from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
+from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
 LOOK_S = 0.05  # while this node holds or wants a share
 REST_S = 0.5
 TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
-ROWS_MAX = 300  # per request
-NEW_MAX = 50
 
 
 class TenantLeases:
@@ -54,9 +52,5 @@ class TenantLeases:
         return self._ask(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
     def _ask(self, allotted: Allotted) -> bool:
-        held, (totals, asked) = self._held, allotted
-        changed = [name for name, one in asked.items() if held.mine(name) != (one.hold, one.wanted)]
-        less = [name for name in changed if asked[name].hold < held.mine(name).held]
-        known = [name for name in changed if held.mine(name) != NOTHING]
-        chosen = less[:ROWS_MAX] or known[:ROWS_MAX] or changed[:NEW_MAX]
-        return held.ask(totals, {name: asked[name] for name in chosen}) and held.is_known()
+        held = self._held
+        return held.ask(allotted.totals, allotted.next_request(held.mine, held.others)) and held.is_known()

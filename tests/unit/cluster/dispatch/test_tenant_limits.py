@@ -6,7 +6,8 @@ import pytest
 
 from quorate.cluster.engine.dispatch.tenant_limits import SUBJECTS_MAX, TURN_S, TenantLimits, subject_of
 from quorate.cluster.values.queues import QueueId
-from quorate.consensus import Share
+from quorate.consensus import Share, ShareRow, operations
+from tests.ledger_driver import Driver
 
 pytestmark = pytest.mark.unit
 
@@ -86,3 +87,32 @@ def test_more_tenants_than_the_ledger_takes_all_get_turns(count: int) -> None:
             limits.count(queue, -1)
         served[step // 32].update(started)
     assert served == [set(queues)] * 2
+
+
+def test_a_tenant_whose_limit_is_fully_held_by_another_node_delays_no_other_tenant() -> None:
+    ledger, limits = Driver(), TenantLimits()
+    own, other = ledger.open("own"), ledger.open("other")
+
+    def mine(name: str) -> Share:
+        return ledger.machine.shares.of(name).get(own, Share(0, 0))
+
+    def others(name: str) -> dict[int, Share]:
+        return {session: share for session, share in ledger.machine.shares.of(name).items() if session != own}
+
+    def negotiate() -> None:
+        for _ in range(5):
+            allotted = limits.allot(own, mine, [], others, 0, 0.0)
+            if not (request := allotted.next_request(mine, others)):
+                return
+            ledger.do(operations.share([ShareRow(name, 2, one.hold, one.wanted) for name, one in request.items()]), own)
+        pytest.fail(f"the request is repeated without effect: {request}")
+
+    ledger.do(operations.share([ShareRow(subject_of(ANN), 2, 2, 2)]), other)
+    for queue in (ANN, BOB):
+        limits.room(queue, 2, 0.0)
+        negotiate()
+    assert (limits.room(ANN, 2, 0.0), limits.room(BOB, 2, 0.0)) == (0, 2)
+
+    ledger.do(operations.share([ShareRow(subject_of(ANN), 2, 1, 2)]), other)
+    negotiate()
+    assert limits.room(ANN, 2, 0.0) == 1
