@@ -114,7 +114,7 @@ def test_numbers_are_handed_over_when_a_node_is_drained_demoted_or_stopped(membe
 
 def test_a_new_leader_takes_over_from_a_dead_one_and_a_lone_node_is_cut_off(members: list[Member]) -> None:
     leader, second, third = members
-    lost = leader.keeper.numbers
+    lost = sorted(number for number, grant in leader.reader.grants.items() if not grant.is_leaving)
     # When the leader goes without a handover
     leader.stop()
     await_shares([second, third])

@@ -42,7 +42,7 @@ def test_others_go_on_with_its_partitions_while_the_long_task_ends(
     try:
         with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
             key = client.submit("long", str(began), str(ended), LONG_S).key
-            until(began.exists, "it runs")
+            until(lambda: began.exists() and began.read_text(), "it has written its process ID")
             runner = int(began.read_text())
             [node] = [
                 each for each in nodes if runner in {one.pid for one in psutil.Process(each["pid"]).children(True)}

@@ -62,7 +62,8 @@ class Ground:
 
         until(is_over, "all firings are stored")
         view = views[-1]
-        until(lambda: len(self.runs(name)) >= view.fired, f"{view.fired} firings have run")
+        # Firings end in any order, and a run creates its file before it writes the line.
+        until(lambda: sum(map(bool, self.runs(name).values())) >= view.fired, f"{view.fired} firings have run")
         self.client.wait([view.last_key], WITHIN_S)
         return view
 

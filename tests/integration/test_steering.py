@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -39,6 +39,19 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> N
     while not is_so():
         assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
         time.sleep(0.05)
+
+
+def await_limit(apis: Collection[str], subject: str, value: int | None = None) -> None:
+    """Wait until each of these nodes has applied a limit, or the subject's pause if there is no value."""
+
+    def is_applied(api: str) -> bool:
+        with Client(api) as one:
+            view = one.limits()
+        if value is None:
+            return any(change.subject == subject for change in view.paused)
+        return any((change.subject, change.value) == (subject, value) for change in view.numbers)
+
+    until(lambda: all(map(is_applied, apis)), f"every node has applied the change of {subject}")
 
 
 def owned(log: Path) -> set[int]:
@@ -77,12 +90,7 @@ class Steered:
     def pause(self, subject: str) -> None:
         """Returns when it governs every node."""
         self.client.pause(subject)
-        for api in self.apis.values():
-            with Client(api) as one:
-                until(
-                    lambda one=one: subject in [change.subject for change in one.limits().paused],  # type: ignore[misc]
-                    f"{api} knows that {subject} is paused",
-                )
+        await_limit(self.apis.values(), subject)
 
     def waiting(self, lane: str) -> int:
         return next(one.tasks for one in self.client.lanes()[0].backlog if one.lane == lane)
@@ -137,9 +145,14 @@ def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_
 
 
 def test_what_was_submitted_before_the_pause_and_had_not_started_is_held_too(steered: Steered) -> None:
+    def is_running(api: str) -> bool:
+        """Ask one node, which learns of the other nodes' tasks only periodically."""
+        with Client(api) as one:
+            return any(status.state is TaskState.RUNNING for status in one.statuses(keys))
+
     keys = steered.submit("held", 2000)
     steered.pause("handler:held")
-    until(lambda: TaskState.RUNNING not in steered.states(keys), "nothing of it is in hand")
+    until(lambda: not any(map(is_running, steered.apis.values())), "no node runs any of them")
     ran = sum(steered.runs(keys))
     free = steered.submit("free", 50)
     steered.client.wait(free, WITHIN_S)
@@ -253,6 +266,7 @@ def test_a_handlers_own_limit_holds_on_every_node_and_its_lane_goes_on(steered: 
     gate = tmp_path / "gate"
     steered.until_settled()
     steered.client.set_limit("handler:gated", 1)
+    await_limit(steered.apis.values(), "handler:gated", 1)
     # When
     handles = steered.client.submit_many("gated", [(str(steered.effects), str(gate))] * 400)
     keys = [handle.key for handle in handles]
@@ -275,6 +289,7 @@ def test_a_handlers_own_limit_holds_on_every_node_and_its_lane_goes_on(steered: 
 def test_limits_outlive_the_end_of_all_nodes(steered: Steered) -> None:
     steered.client.set_limit("workers", 2, who="ann@desk")
     steered.client.pause("handler:held", who="bob@desk")
+    await_limit(steered.apis.values(), "handler:held")
     before = steered.client.limits()
     keys = steered.submit("held", 20)
     for name in steered.apis:
@@ -340,8 +355,9 @@ def test_too_much_work_in_a_lane_is_refused_with_a_time_to_come_back(steered: St
 
     until(is_full, "the lane is full")
     # Then: one sentence, one class, and another lane is open
+    # The backlog is only just over the limit, so its next count can admit further tasks.
     with pytest.raises(Exhausted, match="submit again in") as refused:
-        steered.client.submit("takes_long", 0.2)
+        until(lambda: not steered.client.submit("takes_long", 0.2).key, "a single submit raises")
     assert refused.value.retry_after_s >= 1
     steered.client.submit("elsewhere", str(steered.effects)).wait(WITHIN_S)
     # When: the bound is raised, it goes on
@@ -354,6 +370,7 @@ def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_
     # Given three nodes and a handler of which two may run in the whole cluster
     view = steered.client.set_limit("total:together", 2)
     assert ("total:together", 2) in [(one.subject, one.value) for one in view.numbers]
+    await_limit(steered.apis.values(), "total:together", 2)
     handles = submit_spread(steered.client, "together", [(str(tmp_path),)] * 120)
     counts = tmp_path / "counts"
     until(lambda: counts.exists() and len(counts.read_text().split()) > 30, "it runs")
@@ -361,6 +378,7 @@ def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_
     steered.cluster.kill("node2")
     steered.cluster.start_node("node2")
     handles.wait(WITHIN_S)
+    until(lambda: sum(view.ready for view in steered.client.nodes()) == 3, "node2 is back")
     # Then two ran at a time, and never three
     assert set(counts.read_text().split()) == {"1", "2"}
     steered.client.clear_limit("total:together")
@@ -370,6 +388,7 @@ def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_
 def test_a_rate_holds_over_all_nodes(steered: Steered) -> None:
     # Given 20 starts a second for three nodes, and work for longer than that
     steered.client.set_limit("rate:free", 1200)
+    await_limit(steered.apis.values(), "rate:free", 1200)
     began = time.time()
     keys = steered.submit("free", 120)
     steered.client.group(keys).wait(WITHIN_S)

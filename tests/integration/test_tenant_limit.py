@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.spread_submits import submit_spread
-from tests.integration.test_steering import codes, until
+from tests.integration.test_steering import await_limit, codes, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -35,7 +34,7 @@ def test_one_at_a_time_for_each_tenant_also_while_a_node_is_killed(cluster: Loca
     with Client(",".join(node["api"] for node in nodes)) as client:
         # Given
         client.set_limit("tenant:together_until", 1)
-        time.sleep(1.0)  # each node heeds it
+        await_limit([node["api"] for node in nodes], "tenant:together_until", 1)
         folders = [tmp_path / f"tenant{number}" for number in range(TENANTS)]
         flooded, gate = tmp_path / "flooded", tmp_path / "gate"
         for folder in (*folders, flooded):

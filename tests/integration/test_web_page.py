@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from tests.integration.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page, until
+from tests.integration.test_steering import await_limit
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -217,11 +218,13 @@ def test_handlers_and_lanes_are_limited_and_paused(page: Page, shop: Shop) -> No
     expect(page.get_by_text("Active, limited to 3 per node")).to_be_visible()
     page.get_by_role("button", name="Pause").click()
     confirm(page, "Pause")
+    await_limit(shop.apis, "handler:resize")
     waiting = shop.client.submit("resize", "late.jpg")
     page.get_by_role("button", name="Purge queued tasks").click()
     confirm(page, "Purge")
-    page.get_by_role("button", name="Resume").click()
     until(lambda: waiting.status().state is TaskState.CANCELLED, "it was purged")
+    page.get_by_role("button", name="Resume").click()
+    expect(page.get_by_role("button", name="Resume")).to_have_count(0)
     show(page, shop, "lanes")
     row = page.get_by_role("row").filter(has_text="long, I/O-bound")
     row.get_by_role("button", name="Pause").click()
@@ -284,6 +287,10 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     expect(page.get_by_text("If one more node fails, the cluster loses its quorum.")).to_be_visible()
     expect(page.get_by_text(f"{owner}: the node is not responding")).to_be_visible()
     until(lambda: shop.client.status(held.key).node not in (None, owner), "its work has moved", 40)
+    until(
+        lambda: any("has been running on" in why.sentence for why in shop.client.explain(held.key).whys),
+        "the new node has started the task that it claimed",
+    )
 
     def quorate(*words: str) -> str:
         ended = CliRunner().invoke(app, [*words, "--api", ",".join(shop.apis)])
@@ -297,7 +304,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     quorate("dead", "retry", str(dead[1]), "--yes")
     (again,) = shop.doubt([41])
     quorate("doubt", "resolve", str(again), "--executed")
-    assert shop.client.status(again).state is TaskState.DONE
+    until(lambda: shop.client.status(again).state is TaskState.DONE, "it counts as done")
     shop.cluster.start_node(owner)
     gate.touch()
     held.wait(30)
