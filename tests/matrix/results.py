@@ -17,14 +17,17 @@ SEEDS: Final = range(20)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """`simulated`: every ending of all seeds, and the longest time to it. `real`: the endings of real processes, one a run, None if not
-    tried. `is_outdated`: `real` was measured with an earlier design, and the cell has not been run since."""
+    """The outcome of one cell.
+
+    Attributes:
+        simulated, simulated_s: The endings of all seeds, and the longest time until one of them.
+        real, real_s: The ending with real processes and the time until it, or None if the cell was only simulated.
+    """
 
     simulated: frozenset[Ending] = frozenset()
     simulated_s: float = 0.0
     real: Ending | None = None
     real_s: float = 0.0
-    is_outdated: bool = False
 
 
 Results = Mapping[str, Result]  # by the cell's name
@@ -47,7 +50,7 @@ def simulate(cell: Cell, seeds: Iterable[int] = SEEDS) -> Result:
 
 
 def with_real(result: Result, ending: Ending, settled_s: float) -> Result:
-    return replace(result, real=ending, real_s=settled_s, is_outdated=False)
+    return replace(result, real=ending, real_s=settled_s)
 
 
 def sensible() -> list[Cell]:
@@ -78,7 +81,7 @@ def _fields(result: Result) -> dict[str, Any]:
     }
     if result.real is not None:
         fields |= {"real": [result.real.effects, result.real.end.value], "real_s": round(result.real_s, 1)}
-    return fields | ({"outdated": True} if result.is_outdated else {})
+    return fields
 
 
 def _result(fields: Mapping[str, Any]) -> Result:
@@ -88,7 +91,6 @@ def _result(fields: Mapping[str, Any]) -> Result:
         simulated_s=fields["simulated_s"],
         real=None if real is None else _ending(real),
         real_s=fields.get("real_s", 0.0),
-        is_outdated=fields.get("outdated", False),
     )
 
 

@@ -19,7 +19,6 @@ END: Final = "<!-- the end of the matrix -->\n"
 GUARANTEES: Final = (Guarantee.EXACTLY_ONCE, Guarantee.AT_LEAST_ONCE, Guarantee.AT_MOST_ONCE)
 ORDER: Final = (End.DONE, End.DEAD, End.ABANDONED, End.IN_DOUBT)
 NO_WORKER: Final = "·"
-OUTDATED: Final = "†"
 
 
 def write_page(results: Results, page: Path = PAGE) -> None:
@@ -37,8 +36,6 @@ def matrix_of(page: Path = PAGE) -> str:
 def render(results: Results) -> str:
     played = sum(result.real is not None for result in results.values())
     head = f"\nAll {len(results)} cells were simulated, and {played} of them were also run with real processes.\n"
-    if outdated := sum(result.is_outdated for result in results.values()):
-        head += f"The {outdated} real results marked with {OUTDATED} were measured with an earlier design, which used consumer groups.\n"
     return head + "".join(_of_guarantee(guarantee, results) for guarantee in GUARANTEES)
 
 
@@ -78,7 +75,7 @@ def say(result: Result) -> str:
     if result.real is None:
         return simulated
     real = f"**{say_endings([result.real])}, {result.real_s:.0f} s**"
-    return f"{simulated} {real}{OUTDATED if result.is_outdated else ''}"
+    return f"{simulated} {real}"
 
 
 def say_endings(endings: Iterable[Ending]) -> str:
