@@ -11,9 +11,12 @@ from tests.integration.steered_handlers import leave_effect
 
 
 @handler(lane="io-long")
-def long(began: str, ended: str, seconds: float) -> None:
+def long(began: str, ended: str, seconds: float, gate: str = "") -> None:
+    """Run for `seconds`, or until the file `gate` exists."""
     Path(began).write_text(str(os.getpid()))
-    time.sleep(seconds)
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline and not (gate and Path(gate).exists()):
+        time.sleep(0.02)
     with Path(ended).open("a") as file:
         file.write("1")
 

@@ -14,11 +14,11 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.integration.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
-LONG_S = 12.0
-SOON_S = 9.0
+LONG_S = 100
 WITHIN_S = 60.0
 
 
@@ -33,15 +33,15 @@ def test_others_go_on_with_its_partitions_while_the_long_task_ends(
     kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Given
-    monkeypatch.setenv("QUORATE_GRACE_S", "60")
+    monkeypatch.setenv("QUORATE_GRACE_S", str(LONG_S))
     cluster = LocalCluster(
         tmp_path / "cluster", 2, ("tests.integration.stopped_handlers",), kafka=kafka, prefix=topic_prefix
     )
     nodes = cluster.up()["nodes"]
-    began, ended, brief = (tmp_path / name for name in ("began", "ended", "brief"))
+    began, ended, brief, gate = (tmp_path / name for name in ("began", "ended", "brief", "gate"))
     try:
         with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
-            key = client.submit("long", str(began), str(ended), LONG_S).key
+            key = client.submit("long", str(began), str(ended), LONG_S, str(gate)).key
             until(lambda: began.exists() and began.read_text(), "it has written its process ID")
             runner = int(began.read_text())
             [node] = [
@@ -51,19 +51,19 @@ def test_others_go_on_with_its_partitions_while_the_long_task_ends(
             process = psutil.Process(node["pid"])
             process.send_signal(signal.SIGTERM)
             brief.mkdir()
-            told = time.monotonic()
-            keys = [one.key for one in client.submit_many("brief", [(str(brief),)] * 60)]
+            keys = submit_spread(client, "brief", [(str(brief),)] * 60).keys
             # Then
-            until(lambda: len(list(brief.iterdir())) == len(keys), "the others have its partitions", SOON_S)
-            assert not ended.exists(), "make LONG_S longer"
+            until(lambda: len(list(brief.iterdir())) == len(keys), "the others have its partitions")
+            assert not ended.exists()
             assert process.is_running()
+            gate.touch()
             client.wait([key], WITHIN_S)
             assert ended.read_text() == "1"
             assert cluster.await_end(node["name"], timeout_s=10) == 0
-            assert time.monotonic() - told < LONG_S + 15
             logs = "\n".join(log.read_text() for log in sorted(tmp_path.rglob("node.log")))
             assert began.read_text() == str(runner), f"it ran again:\n{logs}"
     finally:
+        gate.touch()
         cluster.down()
 
 

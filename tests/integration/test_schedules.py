@@ -97,10 +97,10 @@ def each_second_ran_once(ground: Ground, name: str) -> int:
     return view.fired
 
 
-def kill_leaders(ground: Ground, name: str, for_s: float) -> int:
-    """Each dies as soon as it has fired, and is started again at once. -> how many did."""
-    deadline, killed, fired = time.monotonic() + for_s, 0, 0
-    while time.monotonic() < deadline:
+def kill_leaders(ground: Ground, name: str, *, kills: int, firings: int) -> None:
+    """Kill and restart each leader as soon as it has fired, until there were enough kills and firings."""
+    killed = fired = 0
+    while killed < kills or fired < firings:
         until(lambda seen=fired: ground.look(name).fired > seen, "somebody fires")  # type: ignore[misc]
         leader = ground.leader()
         if leader:
@@ -108,19 +108,18 @@ def kill_leaders(ground: Ground, name: str, for_s: float) -> int:
             ground.cluster.kill(leader)
             ground.cluster.start_node(leader)
             killed += 1
-    return killed
 
 
 def test_no_second_is_lost_or_doubled_while_leaders_are_killed(ground: Ground) -> None:
     ground.add("ticks", "tick", every_s=1)
-    assert kill_leaders(ground, "ticks", 5.0) >= 2
+    kill_leaders(ground, "ticks", kills=2, firings=5)
     assert each_second_ran_once(ground, "ticks") >= 5
 
 
 @pytest.mark.slow
 def test_two_minutes_of_killed_leaders(ground: Ground) -> None:
     ground.add("long", "tick", every_s=1)
-    assert kill_leaders(ground, "long", 120.0) >= 20
+    kill_leaders(ground, "long", kills=20, firings=120)
     assert each_second_ran_once(ground, "long") >= 120
 
 
