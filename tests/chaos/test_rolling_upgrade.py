@@ -109,7 +109,7 @@ def test_node_by_node_with_a_rollback_before_the_switch(
             last.start()
             await_ready(client, members)
             client.wait(backlog, WITHIN_S)
-            assert waits_for(client) == set()
+            eventually(lambda: waits_for(client) == set(), members)  # each node applies the switch separately
             client.resume("handler:exactly_once")
             eventually(lambda: has_records(tasks_topic(topic_prefix)), members)
         finally:

@@ -48,6 +48,11 @@ def until(is_so: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
+def await_pause(address: str, subject: str) -> None:
+    with Client(address, timeout_s=WITHIN_S) as client:
+        until(lambda: subject in {change.subject for change in client.limits().paused})
+
+
 def notes(folder: Path) -> list[str]:
     file = folder / "notes"
     return file.read_text().split() if file.exists() else []
@@ -56,6 +61,8 @@ def notes(folder: Path) -> list[str]:
 def test_a_task_that_waits_is_cancelled_and_never_begins(ground: Ground, tmp_path: Path) -> None:
     client = ground.client
     client.pause("handler:later")
+    for address in ground.addresses.values():  # `pause` waits only for the node that it asked
+        await_pause(address, "handler:later")
     handle = client.submit("later", str(tmp_path))
     answer = handle.cancel()
     assert (answer.state, answer.node, answer.attempt) == (CancelState.CANCELLED, None, 0)
@@ -142,6 +149,8 @@ def test_an_asyncio_group_does_the_same(ground: Ground) -> None:
             group = await client.submit_many("doubled", [(1,), (2,)])
             values = {one.value async for one in group.results(WITHIN_S)}
             late = await client.submit("doubled", -1)
+            # During its first attempt, the answer could be RUNNING.
+            await asyncio.to_thread(until, lambda: ground.client.status(late.key).state is TaskState.RETRYING)
             cancelled = await late.cancel()
             return await group.wait(WITHIN_S), values, bool(cancelled)
 

@@ -97,7 +97,7 @@ def test_a_run_whose_node_dies_begins_again_only_with_acks_late(
 ) -> None:
     result = task.delay(str(tmp_path))
     until(lambda: result.handle.status().node is not None, "it runs")
-    until((tmp_path / "runs").exists, "it has begun")
+    until(lambda: (tmp_path / "runs").exists() and (tmp_path / "runs").stat().st_size > 0, "its run is recorded")
     node = str(result.handle.status().node)
     cluster.kill(node)
     (tmp_path / "end").touch()

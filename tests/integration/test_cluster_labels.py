@@ -57,7 +57,9 @@ class Learning:
         for _ in range(7):  # of seven runs on three nodes three are on the same one
             self.run(first, LONG_S)
         until(lambda: bool(self.labels(first)), "a node has told its label", WITHIN_S)
-        return self.labels(first)[0].node
+        learner = self.labels(first)[0].node
+        until(lambda: learner in {one.node for one in self.labels(learner)}, "its own replica has the label", WITHIN_S)
+        return learner
 
     def until_routed(self, through: str, lane: str) -> None:
         """Submits short runs through this node until one is stored in `lane`."""

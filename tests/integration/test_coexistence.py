@@ -89,10 +89,12 @@ def mixed(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[Mixed]:
 
 def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none(mixed: Mixed) -> None:
     with Client(mixed.apis[1]) as client, Client(",".join(mixed.apis)) as operator:
+        probes: list[int] = []
 
         def accepts(name: str) -> bool:
             with contextlib.suppress(Refused):
-                return bool(client.submit(name, str(mixed.effects), 0).key)
+                probes.append(client.submit(name, str(mixed.effects), 0).key)
+                return True
             return False
 
         def state_of(source: str) -> str:
@@ -111,7 +113,7 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
             for name in ("rare", "once", "common")
         ]
         # Then each runs once, at its first attempt
-        client.wait(keys, WITHIN_S)
+        client.wait([*probes, *keys], WITHIN_S)
         expected = {f"{name} {number} 1": 1 for number in range(31) for name in ("rare", "once", "common")}
         assert mixed.told() == expected
 
