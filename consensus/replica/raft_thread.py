@@ -87,19 +87,24 @@ class RaftThread:
             storage.journal._destroy()
             raise
         self._background = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
-        self.replica = Replica(
-            node=node,
-            storage=storage,
-            links=self._links,
-            clock=time.monotonic,
-            wall=time.time,
-            rng=random.Random(),
-            background=self._background,
-            config=config,
-            ledger=self.ledger,
-            sync=sync,
-            on_message=on_message,
-        )
+        try:
+            self.replica = Replica(
+                node=node,
+                storage=storage,
+                links=self._links,
+                clock=time.monotonic,
+                wall=time.time,
+                rng=random.Random(),
+                background=self._background,
+                config=config,
+                ledger=self.ledger,
+                sync=sync,
+                on_message=on_message,
+            )
+        except BaseException:
+            self._links.close()
+            storage.journal._destroy()
+            raise
         for sentence in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, sentence)
         self.replica.raft.before_wait = lambda wait_s: wakeups.before_wait(wait_s, time.monotonic())
