@@ -31,6 +31,7 @@ class SnapshotJob:
         """`index` is the index of the snapshot from which the node started, or 1 if there was none."""
         self._store, self._background, self._config = store, background, config
         self._begun_at = now
+        self._retry_at = float("-inf")
         self._last_index = index
         self._wanted = False
         self._writer: SnapshotWriter | None = None
@@ -59,20 +60,22 @@ class SnapshotJob:
             LOG.error("snapshot_put_off: %s; retrying in %g s", full, RETRY_S)
             self.abort()
             self._begun_at = now - self._config.snapshot_every_s + RETRY_S
+            self._retry_at = now + RETRY_S
             return None
 
     def _step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
         while self._waiting and self._waiting[0].done():
             self._waiting.popleft().result()
         if self._finish is not None:
-            if not self._finish.done():
+            # A section may have failed since the loop above. Its error must be raised first, as it is the cause.
+            if self._waiting or not self._finish.done():
                 return None
             self._finish.result()
             finished, self._last_index = self._index, self._index
             self._finish = self._writer = None
             return finished
         if self._writer is None:
-            if self._is_due(raft, now):
+            if now >= self._retry_at and self._is_due(raft, now):
                 self._begin(raft, ledger, now)
             return None
         assert self._sections is not None
