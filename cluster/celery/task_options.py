@@ -88,7 +88,8 @@ def _is_kept(task: TaskOptions, setting: Callable[[str], Any]) -> bool:
 
 def _policy(task: TaskOptions, *, has_soft_limit: bool, is_kept: bool) -> Retry:
     on: dict[Any, Retry | None] = {}
-    limit = task.retry_kwargs.get("max_retries") or task.max_retries
+    own_limit = task.retry_kwargs.get("max_retries")
+    limit = task.max_retries if own_limit is None else own_limit
     attempts = ATTEMPTS_MAX if limit is None else min(int(limit) + 1, ATTEMPTS_MAX)
     if has_soft_limit and any(issubclass(TimeLimitExceeded, one) or one is Exception for one in task.autoretry_for):
         base_s = min(float(task.default_retry_delay), CAP_S)
