@@ -179,9 +179,14 @@ class TaskFile:
             return
         lines = self.state_path.read_text(encoding="utf-8").split("\n")
         torn = lines.pop()  # empty, or a record truncated by a crash, whose batch will be sent again
+        if not lines:
+            raise Refused(
+                f"{self.state_path} has no complete record, probably because an earlier submit was interrupted before "
+                "it sent any task: delete it to submit the whole file"
+            )
         try:
             records: list[dict[str, Any]] = [json.loads(line) for line in lines]
-            if not records or records[0]["digest"] != self._digest:
+            if records[0]["digest"] != self._digest:
                 raise Refused(
                     f"{self.state_path} was written for different file contents or another handler: delete it to submit "
                     "the whole file again, including tasks that were already submitted"
