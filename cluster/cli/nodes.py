@@ -15,7 +15,7 @@ from quorate.cluster.cli.outcome import NO_NODE, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.views import NodeView
+from quorate.cluster.values.views import NodeView, PeerView
 
 EXPIRES_SOON = timedelta(days=30)
 
@@ -35,11 +35,11 @@ def nodes(
     if latency:
         apis = {view.api for view in views} | {peer.api for view in views for peer in view.peers if peer.api}
         with Client(",".join(sorted(apis))) as all_nodes:
-            trips = round_trips(all_nodes.nodes())
+            views = all_nodes.nodes()
         if json_output:
-            print_json(trips)
+            print_json(round_trips(views))
         else:
-            print_table(_matrix(trips))
+            print_table(_matrix(views))
         return
     if json_output:
         print_json([asdict(view) for view in views])
@@ -69,7 +69,8 @@ def round_trips(views: Sequence[NodeView]) -> dict[str, dict[str, float | None]]
     }
 
 
-def _matrix(trips: Mapping[str, Mapping[str, float | None]]) -> Table:
+def _matrix(views: Sequence[NodeView]) -> Table:
+    trips = {view.name: {peer.name: peer for peer in view.peers} for view in views}
     names = sorted(trips.keys() | {name for row in trips.values() for name in row})
     table = Table(title="round trips in ms")
     for title in ("from", *names):
@@ -81,11 +82,13 @@ def _matrix(trips: Mapping[str, Mapping[str, float | None]]) -> Table:
     return table
 
 
-def _trip(row: Mapping[str, float | None], one: str, other: str) -> str:
+def _trip(row: Mapping[str, PeerView], one: str, other: str) -> str:
     if one == other or other not in row:
         return ""
-    trip_ms = row[other]
-    return "disconnected" if trip_ms is None else f"{trip_ms:.1f}"
+    peer = row[other]
+    if not peer.connected:
+        return "disconnected"
+    return "connected" if peer.round_trip_ms is None else f"{peer.round_trip_ms:.1f}"
 
 
 def _certificate(node: str, ends: datetime, now: datetime) -> str:
