@@ -45,7 +45,7 @@ IDLE_TICK_S = 0.5
 ENDING_TICK_S = 0.01  # while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0
 DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
-HOOKS_S = 2.0  # extra time for stop hooks when the executor stops
+HOOKS_S = 2.0  # extra time for stop hooks when the executor stops, or after the last task of a long drain
 GONE_S = 4.0  # time for killed processes to exit
 UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
 
@@ -208,8 +208,11 @@ class OwnerThread:
         for runner in supervisor.runners.values():
             if runner.is_ready:
                 scheduler.looked(runner.number, runner.running(), now)
-            is_late = runner.draining_s is not None and now - runner.draining_s > DRAIN_S
-            if is_late and not scheduler.numbers(runner.number):  # its stop hooks hang
+            if runner.draining_s is None:
+                continue
+            if scheduler.numbers(runner.number):
+                runner.busy_s = now
+            elif now > max(runner.draining_s + DRAIN_S, runner.busy_s + HOOKS_S):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
         if self._callbacks.capacity is not None:

@@ -25,6 +25,7 @@ class Runner(ABC):
         self.slots = slots
         self.is_ready = False  # tasks may be sent to it
         self.draining_s: float | None = None  # when it started to drain
+        self.busy_s = float("-inf")  # when a tick last saw it draining with tasks
         self.refusal: str | None = None  # why it failed to start
         self.rss_bytes = 0
         self.loaded: set[str] = set()  # submitted functions that it has been sent
