@@ -521,9 +521,9 @@ def test_the_client_for_asyncio_answers_alike(world: World, tmp_path: Path) -> N
             group = await client.submit_many("contract_double", [(1,), (2,)])
             assert {one.value async for one in group.results(WITHIN_S)} == {2, 4}
             late = await client.submit("contract_double", 4, delay_s=1.0)
-            assert (await late.status()).state is TaskState.DELAYED
             assert await late.result(WITHIN_S) == 8
             gone = await client.submit("contract_double", 1, delay_s=600.0)
+            assert (await gone.status()).state is TaskState.DELAYED
             assert await gone.cancel()
             with pytest.raises(WasCancelled):
                 await gone.result(WITHIN_S)

@@ -24,7 +24,7 @@ def test_what_is_held_is_known_again_when_the_ledger_answers_again(tmp_path: Pat
     one, two = free_addresses(2)
     stands, go_on = threading.Event(), threading.Event()
 
-    def stand_still(_: object) -> None:
+    def stand_still(*_: object) -> None:
         stands.set()
         go_on.wait(WITHIN_S)
 
@@ -42,7 +42,8 @@ def test_what_is_held_is_known_again_when_the_ledger_answers_again(tmp_path: Pat
         held.ask({too_long: 5}, {too_long: Asked(limit=1, hold=1, wanted=1)})
 
         # When the other member of the group stands still meanwhile
-        follower.barrier_future().add_done_callback(stand_still)  # runs on its Raft thread
+        follower.on_message = stand_still  # runs on its Raft thread
+        leader.send(two if leader is first else one, b"stand still")
         assert stands.wait(WITHIN_S)
         assert not held.is_known()
         go_on.set()
