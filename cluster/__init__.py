@@ -81,7 +81,7 @@ _LATE = {
 
 
 def __getattr__(name: str) -> Any:
-    """Of a name that is not there yet (PEP 562)."""
+    """Import a public name on first use (PEP 562)."""
     if name not in _LATE:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     found = globals()[name] = getattr(import_module(_LATE[name]), name)

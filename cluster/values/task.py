@@ -92,7 +92,7 @@ class NewTask:
     )
     when_due: str = field(
         default="run",
-        metadata=about("When a delayed task is due: run (ahead of the lane's queue) or requeue (at its end)."),
+        metadata=about("When a delayed task is due: run (ahead of queued tasks) or requeue (behind them)."),
     )
     expires_s: float = field(
         default=0.0,

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// FromEnvironment is what a worker shows its node, and how much it takes: QUORATE_WORKERS_TOKEN or QUORATE_WORKERS_TOKEN_FILE;
-// QUORATE_WORKERS_CA, and QUORATE_WORKERS_CERTIFICATE with QUORATE_WORKERS_KEY, for TLS; QUORATE_WORKERS_SLOTS.
+// FromEnvironment reads the settings from QUORATE_WORKERS_SLOTS, QUORATE_WORKERS_TOKEN or QUORATE_WORKERS_TOKEN_FILE,
+// and for TLS from QUORATE_WORKERS_CA, QUORATE_WORKERS_CERTIFICATE and QUORATE_WORKERS_KEY.
 func FromEnvironment() ([]Setting, error) {
 	var settings []Setting
 	token := os.Getenv("QUORATE_WORKERS_TOKEN")

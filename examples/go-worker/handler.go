@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Handler runs one task. Its result must be something that Encode knows; nil: none.
+// Handler runs one task. Its result must be nil or a value that Encode supports.
 //
-// The context ends when the task's time is over, when it was cancelled, or when it must not run here any more: return then. An error means
-// that the task has failed and runs again, as its retries say; RetryLater says when, Final that it need not.
+// Return when the context is cancelled: the task has timed out, was cancelled, or has lost its lease. After an error,
+// the task is retried by its retry policy. Use RetryLater to choose the delay, or Final to prevent a retry.
 type Handler func(ctx context.Context, task *Task) (any, error)
 
-// Check says whether a task had its effect: Done, NotDone, or Unknown, and for people where it knows that from.
+// Check reports whether a task's effect has happened (Done, NotDone or Unknown), with a human-readable reason.
 type Check func(ctx context.Context, task *Task) (Answer, string, error)
 
-// Answer of a check.
+// Answer is the result of a Check.
 type Answer string
 
 const (
@@ -30,27 +30,27 @@ const (
 	Unknown Answer = "unknown"
 )
 
-// Options of a handler; the zero value is a good one.
+// Options configures a handler. The zero value selects the defaults.
 type Options struct {
 	Version     string
-	Lane        string // "": measured; "cpu-short", "cpu-long", "io-short", "io-long"
-	Guarantee   string // "": the cluster's; "at-least-once", "exactly-once" (needs a Check), "at-most-once"
+	Lane        string // "cpu-short", "cpu-long", "io-short" or "io-long"; default: chosen by measurement
+	Guarantee   string // "at-least-once", "exactly-once" (needs a Check) or "at-most-once"; default: the cluster's
 	Timeout     time.Duration
-	MaxRunning  int // on one node
-	MaxAttempts int // 0: ten
+	MaxRunning  int // concurrency limit on each node
+	MaxAttempts int // default: 10
 	Check       Check
-	CheckAlways bool          // before the first run too
-	IsFencing   bool          // an effect that is still on its way is excluded by the check itself
-	Settle      time.Duration // if not: for so long it may be on its way
+	CheckAlways bool          // call the check before the first attempt too
+	IsFencing   bool          // the target system rejects a second effect with the same key
+	Settle      time.Duration // without IsFencing: time to wait for a late effect before checking
 }
 
-// Task is what a handler is told, and what it may say of itself.
+// Task describes one run of a task, and lets its handler report progress and output.
 type Task struct {
-	Key     uint64 // the same in all attempts: pass it on as idempotency key
-	Attempt uint32 // rises: pass it on as fencing token
+	Key     uint64 // the same in every attempt; use it as an idempotency key
+	Attempt uint32 // increases with each attempt; use it as a fencing token
 	Handler string
 	Kind    string
-	Trace   string // W3C traceparent of the submit, to go on from with OpenTelemetry; "": it was in no trace
+	Trace   string // W3C traceparent of the submit, for OpenTelemetry; empty if it was not traced
 	Args    []any
 	Named   map[string]any
 
@@ -59,13 +59,13 @@ type Task struct {
 	report func(done, total float64, note string)
 }
 
-// Progress tells whoever follows the task how far it is; total 0: not known.
+// Progress reports the task's progress. A total of 0 means that it is unknown.
 func (t *Task) Progress(done, total float64, note string) { t.report(done, total, note) }
 
-// Output is kept with the task, its last part.
+// Output returns a writer whose last part is stored with the task.
 func (t *Task) Output() io.Writer { return &t.output }
 
-// Logger writes to Output.
+// Logger returns a logger that writes to Output.
 func (t *Task) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(&t.output, nil)) }
 
 // Argument reads an argument by position or by name into a variable of type T.
@@ -98,17 +98,17 @@ type later struct {
 	error
 }
 
-// RetryLater ends the attempt; the next begins after so long, not before.
+// RetryLater returns an error that schedules the next attempt after at least the given delay.
 func RetryLater(after time.Duration, why string) error { return later{after, errors.New(why)} }
 
 type final struct{ error }
 
 func (f final) Unwrap() error { return f.error }
 
-// Final ends the task: running it again cannot help.
+// Final wraps an error so that the task fails permanently.
 func Final(err error) error { return final{err} }
 
-// className of an error, for people and for rules of retries: that of its type, "Error" for those of the standard library.
+// className returns an error's type name for messages and retry rules. It is "Error" for standard library errors.
 func className(err error) string {
 	for {
 		name := strings.TrimLeft(reflect.TypeOf(err).String(), "*")

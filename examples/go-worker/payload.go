@@ -10,13 +10,13 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// PayloadBytesMax is the most that arguments or a result may take, encoded.
+// PayloadBytesMax is the maximum encoded size of a task's arguments or result.
 const PayloadBytesMax = 900_000
 
-// Decimal is a decimal number as text, digit by digit as it was sent.
+// Decimal is a decimal number in text form, which preserves its exact digits.
 type Decimal string
 
-// UUID as its 16 bytes.
+// UUID holds the 16 bytes of a UUID.
 type UUID [16]byte
 
 func (u UUID) String() string {
@@ -24,7 +24,7 @@ func (u UUID) String() string {
 	return fmt.Sprintf("%s-%s-%s-%s-%s", h[:8], h[8:12], h[12:16], h[16:20], h[20:])
 }
 
-// The extension types that all languages of Quorate share.
+// The MessagePack extension types that all Quorate workers share.
 const (
 	extMoment  = 1
 	extDecimal = 2
@@ -58,7 +58,7 @@ func registerExt(id int8, sample any, decode func([]byte) (any, error)) {
 	})
 }
 
-// Encode makes bytes of nil, bool, numbers, string, []byte, slices, maps, structs, time.Time, Decimal and UUID.
+// Encode serializes nil, bool, numbers, string, []byte, slices, maps, structs, time.Time, Decimal and UUID.
 func Encode(value any) ([]byte, error) {
 	var buffer bytes.Buffer
 	encoder := msgpack.NewEncoder(&buffer)
@@ -72,7 +72,7 @@ func Encode(value any) ([]byte, error) {
 	return buffer.Bytes(), nil
 }
 
-// write goes through lists and maps itself, as the library has other bytes for a time.Time.
+// write traverses lists and maps itself, because the library encodes time.Time differently from Quorate.
 func write(e *msgpack.Encoder, buffer *bytes.Buffer, v reflect.Value) error {
 	for v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer {
 		v = v.Elem()
@@ -124,7 +124,7 @@ func writeExt(e *msgpack.Encoder, buffer *bytes.Buffer, id int8, data []byte) er
 	return err
 }
 
-// Decode is the reverse: whole numbers come as int64, or uint64 from 2^63 on, lists as []any, maps as map[any]any.
+// Decode deserializes a value. Integers become int64 (uint64 from 2^63), lists []any, and maps map[any]any.
 func Decode(data []byte) (any, error) {
 	decoder := msgpack.NewDecoder(bytes.NewReader(data))
 	decoder.SetMapDecoder(func(d *msgpack.Decoder) (any, error) { return d.DecodeUntypedMap() })
@@ -132,7 +132,7 @@ func Decode(data []byte) (any, error) {
 	return plain(value), err
 }
 
-// plain makes one kind of whole number of the eight that travel.
+// plain normalizes MessagePack's eight integer types.
 func plain(value any) any {
 	switch v := value.(type) {
 	case []any:

@@ -23,11 +23,11 @@ type run struct {
 	task      *Task
 	arguments []byte
 	limit     time.Duration
-	expires   time.Time // it must not begin from then on; zero: never
+	expires   time.Time // the task must not start after this time; zero means no expiry
 	lease     uint64
 	isCheck   bool
 	hasBegun  bool
-	isDropped bool // nobody wants to hear of it
+	isDropped bool // its outcome must not be reported
 	ctx       context.Context
 	stop      context.CancelCauseFunc
 }
@@ -59,7 +59,7 @@ func newRun(w *Worker, task *pb.TaskRun) *run {
 	return each
 }
 
-// serveSlot runs one task after the other, on a thread of its own, whose clock tells what each of them computed.
+// serveSlot runs tasks sequentially on a dedicated OS thread, so that it can measure their CPU time.
 func (w *Worker) serveSlot() {
 	runtime.LockOSThread()
 	for {
@@ -78,7 +78,7 @@ func (w *Worker) serveSlot() {
 	}
 }
 
-// next waits for a task that may begin; one whose lease is not held goes back.
+// next waits for a task that may start. Tasks whose lease is not held are returned to the node.
 func (w *Worker) next() *run {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -176,7 +176,7 @@ func failed(err error) *pb.TaskEnd {
 	return end
 }
 
-// whereIs a handler in the source; an error itself does not know where it was made.
+// whereIs returns a handler's source location, because Go errors carry no stack trace.
 func whereIs(handler Handler) string {
 	function := runtime.FuncForPC(reflect.ValueOf(handler).Pointer())
 	file, line := function.FileLine(function.Entry())

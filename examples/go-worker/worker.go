@@ -4,8 +4,9 @@
 //	w.Handle("send_mail", sendMail, worker.Options{Timeout: 10 * time.Second})
 //	err := w.Run(ctx)
 //
-// The protocol is that of workers.proto. A stream that breaks is opened again, and what runs goes on meanwhile. A task with a lease must not
-// outlive it, and no goroutine can be stopped from outside: its context ends a second before, and if it still runs then, the process does.
+// The protocol is defined in workers.proto. Tasks keep running while a broken stream is reopened. A task must not
+// outlive its lease, but Go cannot kill a goroutine. So the task's context is cancelled a second before its lease ends,
+// and the process exits if the task is still running at the end.
 package worker
 
 import (
@@ -29,7 +30,7 @@ import (
 const (
 	protocol        = 1
 	messageBytesMax = 16 << 20
-	endsMax         = 200 // in one message: also if each has a large result, it stays far below the limit
+	endsMax         = 200 // outcomes per message; endsBytes keeps a message far below the size limit
 	endsBytes       = 4 << 20
 	beatEvery       = time.Second
 	leaseMargin     = time.Second
@@ -45,23 +46,23 @@ type Worker struct {
 	credentials       credentials.TransportCredentials
 	handlers          map[string]registered
 
-	mutex   sync.Mutex // over all that follows
-	work    *sync.Cond // something may begin
+	mutex   sync.Mutex // guards all following fields
+	work    *sync.Cond // signaled when a task may be able to start
 	news    chan struct{}
 	session string
 	queue   []*run
-	runs    map[uint64]*run // given and not ended
-	ends    []*pb.TaskEnd   // not said yet
+	runs    map[uint64]*run // received and unfinished tasks, by number
+	ends    []*pb.TaskEnd   // outcomes that have not been sent
 	reports map[uint64]*pb.TaskProgress
-	unheard []*pb.TasksEnded // said, and perhaps not heard
-	again   []*pb.TasksEnded // of these, what is to be said again
+	unheard []*pb.TasksEnded // sent, but not acknowledged
+	again   []*pb.TasksEnded // unacknowledged messages that must be resent
 	serial  uint64
 	beats   map[uint64]time.Time
-	heard   time.Time // when the last beat that the node has heard was sent
+	heard   time.Time // the send time of the last acknowledged heartbeat
 	lease   uint64
 	until   time.Time
 	leaving bool
-	// Of this stream.
+	// The state of the current stream.
 	isWelcome, saidLeaving, drained bool
 }
 
@@ -70,22 +71,22 @@ type registered struct {
 	options Options
 }
 
-// Setting of a worker.
+// Setting configures a Worker.
 type Setting func(*Worker)
 
-// Slots is how many tasks run at once.
+// Slots sets the maximum number of concurrent tasks.
 func Slots(slots int) Setting { return func(w *Worker) { w.slots = slots } }
 
-// Name is shown to people.
+// Name sets the worker's display name.
 func Name(name string) Setting { return func(w *Worker) { w.name = name } }
 
-// Token is the node's --workers-token-file; read it from a file or the environment, never from the command line.
+// Token sets the token from the node's --workers-token-file. Never pass it on the command line.
 func Token(token string) Setting { return func(w *Worker) { w.token = token } }
 
-// TLS encrypts the stream, and shows the worker's certificate if it has one.
+// TLS encrypts the stream, and presents the worker's certificate if it has one.
 func TLS(c credentials.TransportCredentials) Setting { return func(w *Worker) { w.credentials = c } }
 
-// New makes a worker for the node at "host:port", its --workers-listen.
+// New returns a worker for the node whose --workers-listen address is "host:port".
 func New(node string, settings ...Setting) *Worker {
 	host, _ := os.Hostname()
 	w := &Worker{
@@ -100,12 +101,13 @@ func New(node string, settings ...Setting) *Worker {
 	return w
 }
 
-// Handle names a handler; before Run.
+// Handle registers a handler. Call it before Run.
 func (w *Worker) Handle(name string, handler Handler, options Options) {
 	w.handlers[name] = registered{handler, options}
 }
 
-// Run serves until the context ends and what runs has ended, or until the node refuses this worker, which is the error.
+// Run serves until the context is cancelled and the running tasks have ended. It returns an error if the node refuses
+// the worker.
 func (w *Worker) Run(ctx context.Context) error {
 	for range w.slots {
 		go w.serveSlot()
@@ -139,7 +141,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			wait = reconnectMin
 		}
 		said := "the stream to the node ended; trying again"
-		if !w.hasBeenHeard() { // a node that does not like a certificate hangs up, and says nothing at all
+		if !w.hasBeenHeard() { // a node that rejects a certificate just closes the connection
 			said = "the node says nothing: is it there, and does it accept the certificate of this worker? Trying again"
 		}
 		slog.Warn(said, "node", w.node, "why", err)
@@ -151,14 +153,14 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 }
 
-// hasBeenHeard says whether the node has answered on the last stream.
+// hasBeenHeard reports whether the node answered on the last stream.
 func (w *Worker) hasBeenHeard() bool {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
 	return w.isWelcome
 }
 
-// converse is one stream, from its beginning to its end.
+// converse serves one stream until it ends.
 func (w *Worker) converse(client pb.WorkersClient) error {
 	ctx, hangUp := context.WithCancel(context.Background())
 	defer hangUp()
@@ -170,7 +172,7 @@ func (w *Worker) converse(client pb.WorkersClient) error {
 		return err
 	}
 	if stream.Send(w.hello()) != nil {
-		_, err = stream.Recv() // it knows why
+		_, err = stream.Recv() // Recv returns the actual reason
 		return err
 	}
 	ended := make(chan error, 1)
@@ -210,7 +212,7 @@ func (w *Worker) converse(client pb.WorkersClient) error {
 	}
 }
 
-// hello is the first word of a stream.
+// hello returns the first message of a stream.
 func (w *Worker) hello() *pb.FromWorker {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -236,7 +238,7 @@ func (w *Worker) hello() *pb.FromWorker {
 	return &pb.FromWorker{Word: &pb.FromWorker_Hello{Hello: hello}}
 }
 
-// words is what is to be said now; true: nothing, and never again on this stream.
+// words returns the messages to send now, and whether the stream is finished.
 func (w *Worker) words() ([]*pb.FromWorker, bool) {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -278,7 +280,7 @@ func (w *Worker) beat(number uint64) *pb.FromWorker {
 	return &pb.FromWorker{Word: &pb.FromWorker_Beat{Beat: &pb.WorkerBeat{Number: number}}}
 }
 
-// heed does what the node says.
+// heed handles a message from the node.
 func (w *Worker) heed(word *pb.ToWorker) {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -313,7 +315,7 @@ func (w *Worker) heed(word *pb.ToWorker) {
 			}
 		}
 	case *pb.ToWorker_Beat:
-		// All is counted from the moment at which this side asked, so that no delay on the way makes a lease or a task last longer.
+		// Count from when the heartbeat was sent, so that network delay cannot extend a lease or an expiry.
 		if sent, ok := w.beats[said.Beat.Number]; ok {
 			for number := range w.beats {
 				if number < said.Beat.Number {
@@ -329,7 +331,7 @@ func (w *Worker) heed(word *pb.ToWorker) {
 	w.wakeLocked()
 }
 
-// begin a new session: the node knows nothing of what is here, so it is stopped, and nothing is said of it.
+// begin starts a new session. The node has reassigned the current tasks, so they are stopped and not reported.
 func (w *Worker) begin(session string) {
 	for _, each := range w.runs {
 		each.isDropped = true
@@ -340,10 +342,10 @@ func (w *Worker) begin(session string) {
 	clear(w.reports)
 }
 
-// giveBack ends what has not begun.
+// giveBack returns a task to the node, unless it has started.
 func (w *Worker) giveBack(each *run) {
 	if !each.hasBegun {
-		each.isDropped = true // its place in the queue is skipped
+		each.isDropped = true // its entry in the queue will be skipped
 		delete(w.runs, each.task.number)
 		w.ends = append(w.ends, &pb.TaskEnd{Number: each.task.number, Status: pb.TaskEnd_RETURNED})
 	}
@@ -362,7 +364,7 @@ func (w *Worker) wakeLocked() {
 	}
 }
 
-// watchLeases stops what runs under a lease that is about to end, and the process if it does not stop.
+// watchLeases stops tasks whose lease is about to end, and exits the process if they do not stop.
 func (w *Worker) watchLeases() {
 	for range time.Tick(100 * time.Millisecond) {
 		w.mutex.Lock()

@@ -1,4 +1,4 @@
-// The frame: which page is shown, who looks, what needs a person, and whether what is shown is still true.
+// The application frame: routing, the signed-in user, the health summary, and the connection status.
 
 import { html, marked, nothing } from "./parts.js";
 import { render } from "./lit/lit-html.js";
@@ -26,7 +26,7 @@ const live = new Live(
   async () => {
     state.lostAt ||= Date.now();
     redraw();
-    await welcome(); // it may want a token again
+    await welcome(); // the node may require a token again
   },
 );
 
@@ -40,7 +40,7 @@ export function redraw() {
   });
 }
 
-// "#dead?handler=mail" -> the page and what it is asked for.
+// Parses a hash such as "#dead?handler=mail" into a page and its query.
 function follow() {
   const [name, query] = location.hash.slice(1).split("?");
   const isNew = state.name !== name;
@@ -106,7 +106,7 @@ async function show(event) {
 }
 
 function toContent(event) {
-  event.preventDefault(); // the hash names pages
+  event.preventDefault(); // the hash is reserved for routing
   document.querySelector("main").focus();
 }
 
@@ -147,7 +147,7 @@ function frame() {
     <div class="told" role="status"></div>`;
 }
 
-// What is looked up comes again where rows stay where they are: nobody may press a button that has just moved.
+// Refresh only pages whose rows keep their positions, so that no button moves just before it is clicked.
 setInterval(() => {
   const isFree = state.visitor && !document.hidden && !state.loading && !document.querySelector("dialog");
   if (isFree && pages[state.name].isSteady?.(state.query)) load();

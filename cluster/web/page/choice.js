@@ -1,4 +1,4 @@
-// Rows that were ticked, on a page where acts concern one, many or all of them.
+// Tracks the selected rows on pages with bulk actions.
 
 import { html } from "./parts.js";
 
@@ -7,7 +7,7 @@ export class Choice {
     this.names = new Set();
   }
 
-  // Only what is still there counts.
+  // Ignore selected rows that no longer exist.
   of(names) {
     return names.filter((name) => this.names.has(name));
   }
@@ -16,7 +16,7 @@ export class Choice {
     this.names.clear();
   }
 
-  // A column of the table whose rows have these names.
+  // Returns the checkbox column for a table whose rows have these names.
   column(names, nameOf, redraw) {
     const box = (label, some, isOn) => html`<input type="checkbox" aria-label=${label} .checked=${isOn} @change=${(event) => {
       for (const name of some) event.target.checked ? this.names.add(name) : this.names.delete(name);

@@ -1,4 +1,4 @@
-// How values are written: numbers with separators, durations with one unit, times in the reader's zone.
+// Formats values: numbers with separators, durations with one unit, and times in the browser's time zone.
 
 const whole = new Intl.NumberFormat();
 const short = new Intl.NumberFormat(undefined, { maximumSignificantDigits: 3 });
@@ -21,7 +21,7 @@ export function seconds(value) {
   return `${whole.format(Math.round(value / 86400))} days`;
 }
 
-// Of times that are only known between edges, the first of which is a millisecond.
+// Formats a duration that was estimated from histogram buckets, the smallest of which is one millisecond.
 export const within = (value) => (value != null && value <= 0.001 ? "< 1 ms" : seconds(value));
 
 export const bytes = (value) => (value ? `${whole.format(Math.round(value / 1048576))} MiB` : "–");

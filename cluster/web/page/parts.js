@@ -39,10 +39,10 @@ export const attempts = (runs) => runs.length
   ? html`<ol class="life">${runs.map((run) => html`<li class="is-bad"><b>Attempt ${run.attempt} failed</b> <span class="dim">${moment(run.at_ms)} on ${run.node}</span><pre>${run.error}</pre></li>`)}</ol>`
   : nothing;
 
-// Commands stand between backticks in sentences that are also told in terminals.
+// Renders text between backticks as code. The same sentences are printed by the CLI.
 export const marked = (text) => text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 
-// Of a search that ended before it had seen all.
+// Shows a notice for a search that stopped before it had read all records.
 export const looked = ({ looked, total }) => (looked < total ? `; ${count(looked)} of ${count(total)} records searched` : "");
 
 export const options = (words, chosen) =>
@@ -50,7 +50,7 @@ export const options = (words, chosen) =>
 
 export const errorLine = (text) => html`<span class="break" title=${text || ""}>${firstLine(text)}</span>`;
 
-// Asks first, then acts and says how far it is. Resolves to whether it was done.
+// Asks for confirmation, then runs the action and shows its progress. Resolves to whether it was performed.
 export function ask(question, word, asked) {
   const dialog = document.createElement("dialog");
   const text = document.createElement("p");

@@ -1,4 +1,4 @@
-// What this page asks its node: who the visitor is, lists, acts, and a stream of what changes.
+// The page's requests to its node: the current user, queries, actions, and a stream of updates.
 
 export class Unwelcome extends Error {
   constructor(status, text) {
@@ -29,7 +29,7 @@ export async function list(name, asked = {}) {
   return (await ask(`/list/${name}?${query}`)).json();
 }
 
-// `told` hears each step; the last one is the answer.
+// `told` is called with each progress update. The last update is the result.
 export async function act(asked, told) {
   const answer = await ask("/act", sent("POST", asked));
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
@@ -50,7 +50,7 @@ export async function act(asked, told) {
   return last;
 }
 
-// One connection for the parts that the page shows now, and none while nobody looks. A node that is gone is asked again every other second.
+// One stream serves the visible parts, and none is open while the page is hidden. It reconnects every two seconds.
 export class Live {
   constructor(heard, lost) {
     this.heard = heard;

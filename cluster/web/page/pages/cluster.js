@@ -1,11 +1,11 @@
-// The members and how they reach each other, and the last hour of all of them.
+// The cluster's members, the connections between them, and charts of the last hour.
 
 import { html, nothing, table, figures } from "../parts.js";
 import { chart } from "../chart.js";
 import { count, rate, seconds, within, exactly } from "../format.js";
 
 const MATRIX_MAX = 12;
-const PERIOD_S = 20; // of the history
+const PERIOD_S = 20; // the resolution of the history
 const trip = (ms) => (ms == null ? html`<span class="bad">unreachable</span>` : seconds(ms / 1000));
 
 function state(member) {

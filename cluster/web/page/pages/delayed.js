@@ -1,4 +1,4 @@
-// Tasks that are not due yet, and those between two attempts.
+// Delayed tasks and tasks that are waiting for a retry.
 
 import { html, nothing, table, errorLine, looked, ask, tasks } from "../parts.js";
 import { Choice } from "../choice.js";

@@ -1,4 +1,4 @@
-// What each handler costs, where its tasks go and why; and what may be done about it.
+// Each handler's cost and lane, with actions to limit, pause or purge it.
 
 import { html, nothing, table, figures, bars, ask, now, EDGES } from "../parts.js";
 import { count, seconds, within, moment } from "../format.js";

@@ -1,4 +1,4 @@
-// Where work waits and who does it.
+// The backlog and the workers of each lane.
 
 import { html, nothing, table, ask, now } from "../parts.js";
 import { count, seconds, moment, ago, bytes, exactly } from "../format.js";
@@ -10,7 +10,7 @@ const WORDS = {
 };
 const FORMS = { process: "one task at a time", "io-process": "one I/O-bound task at a time", threads: "threads", loop: "event loop" };
 
-// Places that long tasks of the same sort never take.
+// Slots that are reserved for short tasks.
 function reserve(lane, lanes) {
   const long = lanes.find((other) => other.lane === lane.lane.replace("-short", "-long"));
   return lane === long ? null : Math.max(0, lane.slots - long.slots);

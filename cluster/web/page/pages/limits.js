@@ -1,4 +1,4 @@
-// What operators have said: limits, pauses, purges, and who said so.
+// Limits, pauses and purges, with the history of who changed them.
 
 import { html, nothing, table, ask, now } from "../parts.js";
 import { count, moment, exactly } from "../format.js";

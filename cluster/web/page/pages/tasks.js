@@ -19,7 +19,7 @@ function search(event) {
   location.hash = `tasks?${new URLSearchParams(asked.key ? { key: asked.key } : asked)}`;
 }
 
-// A row for each node, from the submit to the last end, as a picture of the list below it. What ran briefly is still seen.
+// A timeline of the task's runs, with one row per node. Short runs get a minimum width, so that they stay visible.
 function lifeline(one) {
   const nodes = [...new Set(one.runs.map((run) => run.node))];
   const ends = one.runs.map((run) => run.ended_ms);

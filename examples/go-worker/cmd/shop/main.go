@@ -30,7 +30,7 @@ func main() {
 	}
 }
 
-// checksum of a file, as it stands on this machine.
+// checksum returns the checksum of a file on this machine.
 func checksum(ctx context.Context, task *worker.Task) (any, error) {
 	path, err := worker.Argument[string](task, 0, "path")
 	if err != nil {
@@ -38,7 +38,7 @@ func checksum(ctx context.Context, task *worker.Task) (any, error) {
 	}
 	file, err := os.Open(path)
 	if os.IsNotExist(err) {
-		return nil, worker.Final(err) // trying again will not bring it
+		return nil, worker.Final(err) // a retry would not find the file either
 	}
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func checksum(ctx context.Context, task *worker.Task) (any, error) {
 	return map[string]any{"sha256": hex.EncodeToString(hash.Sum(nil)), "bytes": size}, err
 }
 
-// contextReader stops reading when the task is to stop.
+// contextReader stops reading when its context is cancelled.
 type contextReader struct {
 	ctx context.Context
 	io.Reader

@@ -21,7 +21,7 @@ import org.apache.lucene.search.ScoreDoc;
 import org.apache.lucene.store.ByteBuffersDirectory;
 import org.apache.lucene.util.QueryBuilder;
 
-/** Which of these texts speak of that, best first? {@code client.submit("rank", "late parcels", texts)} */
+/** Returns the indexes of the matching texts, best first: {@code client.submit("rank", "late parcels", texts)}. */
 @Options(name = "rank", timeoutS = 30)
 public final class Rank implements Handler {
     @Override

@@ -1,6 +1,6 @@
 package io.quorate;
 
-/** What a {@link Check} says of a task. */
+/** The answer of a {@link Check} to whether a task's effect has happened. */
 public enum Answer {
     DONE,
     NOT_DONE,

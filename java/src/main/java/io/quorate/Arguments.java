@@ -4,38 +4,38 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * The arguments of a task. They may have been given by position or by name; a handler that takes both asks for {@code get(0, "order",
- * String.class)}.
+ * The arguments of a task. A caller may pass each argument by position or by name, so a handler gives both:
+ * {@code get(0, "order", String.class)}.
  *
- * <p>Whole numbers arrive as {@link Long} and are handed out as {@code Integer}, {@code Long}, {@code Double} or {@code BigInteger},
- * whatever is asked for, if that loses nothing.
+ * <p>Integers arrive as {@link Long}. They are converted to {@code Integer}, {@code Double}, {@code BigInteger} or
+ * {@code BigDecimal} on request, if the conversion is exact.
  */
 public final class Arguments {
     private final List<Object> positional;
     private final Map<Object, Object> named;
 
-    /** Both as {@link Payload} reads them. */
+    /** Creates the arguments from values that {@link Payload} has decoded. */
     public Arguments(List<Object> positional, Map<Object, Object> named) {
         this.positional = positional;
         this.named = named;
     }
 
-    /** Those without a name, in order. */
+    /** Returns the positional arguments, in order. */
     public List<Object> positional() {
         return positional;
     }
 
-    /** Those with a name. */
+    /** Returns the named arguments. */
     public Map<Object, Object> named() {
         return named;
     }
 
-    /** Whether this argument was given. */
+    /** Returns whether the argument was passed, by position or by name. */
     public boolean has(int index, String name) {
         return index < positional.size() || named.containsKey(name);
     }
 
-    /** The argument of this position or of this name. Throws {@link PayloadException} if it is missing or of another type. */
+    /** Returns an argument. Throws {@link PayloadException} if it is missing or has another type. */
     public <T> T get(int index, String name, Class<T> type) {
         if (!has(index, name)) {
             throw new PayloadException("the argument '" + name + "' is missing");
@@ -44,7 +44,7 @@ public final class Arguments {
         return Payload.as(value, type, name);
     }
 
-    /** The same, or {@code otherwise} if it was not given. */
+    /** Returns an argument, or {@code otherwise} if it was not passed. */
     public <T> T get(int index, String name, Class<T> type, T otherwise) {
         return has(index, name) ? get(index, name, type) : otherwise;
     }

@@ -1,17 +1,17 @@
 package io.quorate;
 
 /**
- * Did it happen? A {@link Handler} with the guarantee "exactly-once" implements this too.
+ * Reports whether a task's effect has happened. An exactly-once {@link Handler} must also implement this interface.
  *
- * <p>After a crash between the effect of a task and its mark nobody in the cluster knows whether the effect happened. Then this is asked,
- * with the context and the arguments of that task.
+ * <p>After a crash between a task's effect and its mark, the cluster cannot know whether the effect happened. It then
+ * calls the check with that task's context and arguments.
  */
 public interface Check {
     /**
-     * Asks the world outside: the data base, the folder, the service that the effect went to.
+     * Queries the system that receives the effect, such as a database, a directory or a service.
      *
-     * <p>{@link Answer#UNKNOWN} is always a right answer, and an exception means the same. A wrong DONE loses an effect, a wrong NOT_DONE
-     * doubles it.
+     * <p>{@link Answer#UNKNOWN} is always safe, and an exception has the same meaning. A wrong DONE loses the effect,
+     * and a wrong NOT_DONE repeats it.
      */
     Answer check(Context context, Arguments arguments) throws Exception;
 }

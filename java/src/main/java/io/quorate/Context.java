@@ -3,11 +3,11 @@ package io.quorate;
 import java.util.function.BooleanSupplier;
 import java.util.logging.Logger;
 
-/** What a handler is told about its task, and what it may say of itself. It belongs to one run of one task. */
+/** Describes one run of a task, and lets its handler report progress. */
 public final class Context {
-    /** Where progress goes. */
+    /** Receives progress reports. */
     public interface Reports {
-        /** {@code total} is NaN if it is not known. */
+        /** Records the progress of a run. {@code total} is NaN if it is unknown. */
         void progress(double done, double total, String note);
     }
 
@@ -19,13 +19,13 @@ public final class Context {
     private final Reports reports;
     private final BooleanSupplier isCancelled;
 
-    /** For who runs handlers: Quorate, or a test of one. */
+    /** Creates a context. Quorate does this for each run, and a handler's unit tests can do it too. */
     public Context(
             long key, int attempt, String handler, String kind, Reports reports, BooleanSupplier isCancelled) {
         this(key, attempt, handler, kind, "", reports, isCancelled);
     }
 
-    /** The same for a task that was submitted in a trace. */
+    /** Creates the context of a task that was submitted within a trace. */
     public Context(
             long key,
             int attempt,
@@ -43,32 +43,32 @@ public final class Context {
         this.isCancelled = isCancelled;
     }
 
-    /** The task's unique number. Pass it on to systems that take each key only once. */
+    /** Returns the task's unique ID, which is the same in every attempt. Use it as an idempotency key. */
     public long key() {
         return key;
     }
 
-    /** 1 for the first run. It rises with each, so a system that keeps the highest one can refuse a late earlier run. */
+    /** Returns the attempt number, which starts at 1 and increases with each run. Use it as a fencing token. */
     public int attempt() {
         return attempt;
     }
 
-    /** The name of the handler. */
+    /** Returns the name of the handler. */
     public String handler() {
         return handler;
     }
 
-    /** The part of the handler's work that the task was submitted as; empty for none. */
+    /** Returns the kind with which the task was submitted, or an empty string. */
     public String kind() {
         return kind;
     }
 
-    /** The W3C {@code traceparent} of the submit, to go on from with OpenTelemetry; empty if it was in no trace. */
+    /** Returns the W3C {@code traceparent} of the submit, for OpenTelemetry, or an empty string if there is none. */
     public String trace() {
         return trace;
     }
 
-    /** Tells whoever follows the task how far it is. */
+    /** Reports the task's progress, which clients see in its status. */
     public void progress(double done, double total, String note) {
         if (!Double.isFinite(done) || Double.isInfinite(total)) {
             throw new IllegalArgumentException("progress: " + done + " of " + total + "; give finite numbers");
@@ -76,17 +76,17 @@ public final class Context {
         reports.progress(done, total, note);
     }
 
-    /** The same when the total is not known. */
+    /** Reports the task's progress when the total is unknown. */
     public void progress(double done) {
         progress(done, Double.NaN, "");
     }
 
-    /** Whether the task was cancelled or its time is over. For loops that no interruption reaches. */
+    /** Returns whether the task was cancelled or has timed out. Poll this in loops that cannot be interrupted. */
     public boolean isCancelled() {
         return isCancelled.getAsBoolean();
     }
 
-    /** What is logged here is kept with the task, like all that the task's thread prints. */
+    /** Returns a logger whose messages are stored with the task, like everything that the task's thread prints. */
     public Logger logger() {
         return Logger.getLogger("task." + handler);
     }

@@ -1,20 +1,20 @@
 package io.quorate;
 
 /**
- * Runs tasks of one kind. It is made once in each JVM, by its constructor without parameters, and called by many threads at once.
+ * Runs tasks. Each JVM creates one instance with the no-argument constructor, and calls it from many threads.
  *
- * <p>Its name is that of its class, unless {@link Options#name()} says another.
+ * <p>The handler's name is the simple name of its class, unless {@link Options#name()} is set.
  */
 @FunctionalInterface
 public interface Handler {
     /**
      * Runs one task.
      *
-     * <p>When the task's time is over or it was cancelled, its thread is interrupted: let {@link InterruptedException} pass, or look at
-     * {@link Context#isCancelled()} in long loops.
+     * <p>If the task times out or is cancelled, its thread is interrupted. Let {@link InterruptedException} propagate,
+     * or poll {@link Context#isCancelled()} in long loops.
      *
-     * @return its result, of a type that {@link Payload} knows; null for none
-     * @throws Exception the task has failed and is run again, as its retries say; {@link RetryLater} says when itself
+     * @return the result, of a type that {@link Payload} supports, or null for none
+     * @throws Exception if the task failed; it is retried by its retry policy, or after the delay of {@link RetryLater}
      */
     Object run(Context context, Arguments arguments) throws Exception;
 }

@@ -5,43 +5,43 @@ import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
-/** What a {@link Handler} says about itself; they mean the same as in Python. Numbers that are 0 and texts that are empty are not set. */
+/** The options of a {@link Handler}, with the same meanings as in Python. Zero and the empty string mean "not set". */
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.TYPE)
 public @interface Options {
-    /** Under which tasks are submitted; else the name of the class. */
+    /** The name under which tasks are submitted. Default: the simple name of the class. */
     String name() default "";
 
-    /** "cpu-short", "cpu-long", "io-short" or "io-long"; else it is measured. */
+    /** "cpu-short", "cpu-long", "io-short" or "io-long". Default: chosen by measurement. */
     String lane() default "";
 
-    /** "at-least-once", "exactly-once" (the handler is a {@link Check} too) or "at-most-once"; else that of the cluster. */
+    /** "at-least-once", "exactly-once" (requires a {@link Check}) or "at-most-once". Default: the cluster's. */
     String guarantee() default "";
 
-    /** Seconds after which a task is interrupted. */
+    /** The time limit of one run in seconds, after which it is interrupted. */
     double timeoutS() default 0;
 
-    /** Told to people, and compared when a jar is replaced. */
+    /** The version that is shown to operators, and compared when the jar is replaced. */
     String version() default "1";
 
-    /** How many tasks of it may run at once on one node. */
+    /** The concurrency limit on each node. */
     int maxRunning() default 0;
 
-    /** How often a task is run in all; else as often as Quorate's default says. */
+    /** The maximum number of attempts, including the first. Default: that of the default retry policy. */
     int maxAttempts() default 0;
 
-    /** It runs alone in a JVM of its own, one task at a time, so that it can surely be killed. */
+    /** Whether each task runs alone in a dedicated JVM, so that it can be killed without affecting other tasks. */
     boolean isolate() default false;
 
-    /** Whether the system that is asked by the check takes each key only once, so that no effect can still be on its way. */
+    /** Whether the target system rejects a second effect with the same key, so that the check need not wait. */
     boolean isFencing() default false;
 
-    /** Of a check that only observes: seconds after which an effect has surely arrived. */
+    /** Without fencing, the number of seconds to wait for a late effect before calling the check. */
     double settleS() default 60;
 
-    /** Seconds for one question to the check. */
+    /** The time limit of one call of the check, in seconds. */
     double checkTimeoutS() default 30;
 
-    /** "recovery": before every run but the first undisturbed one; "always": before that one too. */
+    /** When to call the check: "recovery" (only if an earlier attempt may have run) or "always". */
     String checkWhen() default "recovery";
 }

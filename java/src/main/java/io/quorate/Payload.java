@@ -6,10 +6,10 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * Arguments and results as bytes: msgpack, with extension types that all languages of Quorate share.
+ * Encodes and decodes arguments and results as MessagePack, with the extension types that all Quorate workers share.
  *
  * <table>
- * <caption>What becomes what</caption>
+ * <caption>Type mapping</caption>
  * <tr><th>Python</th><th>read as</th><th>written from</th></tr>
  * <tr><td>None, bool, str, bytes</td><td>null, Boolean, String, byte[]</td><td>the same, any CharSequence</td></tr>
  * <tr><td>int</td><td>Long; BigInteger from 2^63 up</td><td>Byte, Short, Integer, Long, BigInteger of 64 bits</td></tr>
@@ -30,19 +30,19 @@ public final class Payload {
 
     private Payload() {}
 
-    /** One value as bytes. Throws {@link PayloadException} that names what cannot be sent. */
+    /** Encodes a value. Throws {@link PayloadException}, which names the part that is not supported. */
     public static byte[] encode(Object value) {
         PayloadWriter writer = new PayloadWriter();
         writer.write(value, 0);
         return writer.toBytes();
     }
 
-    /** The value of these bytes. Throws {@link PayloadException} if they make none. */
+    /** Decodes a value. Throws {@link PayloadException} if the bytes are malformed. */
     public static Object decode(byte[] bytes) {
         return new PayloadReader(bytes).readAll();
     }
 
-    /** The arguments of a task. */
+    /** Decodes the arguments of a task. Throws {@link PayloadException} if they are malformed. */
     @SuppressWarnings("unchecked")
     public static Arguments arguments(byte[] bytes) {
         if (decode(bytes) instanceof List<?> both
@@ -54,7 +54,7 @@ public final class Payload {
         throw new PayloadException("the payload is not a valid encoding of task arguments");
     }
 
-    /** {@code value} as this type, if that loses nothing. */
+    /** Converts {@code value} to the type. Throws {@link PayloadException} unless the conversion is exact. */
     static <T> T as(Object value, Class<T> type, String name) {
         if (value == null || type.isInstance(value)) {
             return type.cast(value);

@@ -14,7 +14,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 
-/** From msgpack to values. What it allocates is bounded by the bytes that are there, whatever they claim. */
+/** Decodes MessagePack. Declared lengths are checked against the size of the input before anything is allocated. */
 final class PayloadReader {
     private final ByteBuffer in;
 

@@ -16,7 +16,7 @@ import java.util.Collection;
 import java.util.Map;
 import java.util.UUID;
 
-/** From values to msgpack. */
+/** Encodes values as MessagePack. */
 final class PayloadWriter {
     private static final int FIRST_BYTES = 64;
     private static final int LONGEST_HEAD = 9;
@@ -28,7 +28,7 @@ final class PayloadWriter {
         return Arrays.copyOf(out.array(), out.position());
     }
 
-    /** Throws {@link PayloadException}; the containers around what cannot be sent put their place in front of its message. */
+    /** Appends a value. If it throws {@link PayloadException}, each enclosing container adds its key or index. */
     void write(Object value, int depth) {
         if (value == null) {
             head(0xc0);
@@ -161,7 +161,7 @@ final class PayloadWriter {
         raw(bytes);
     }
 
-    /** The length of what follows; {@code small} for one byte, or within the head itself for lists and maps. */
+    /** Writes a length header. {@code small} is the code for an 8-bit length, or for a fixarray or fixmap. */
     private void sized(int length, int small, int medium, int large) {
         if ((small == 0x80 || small == 0x90) && length < 16) {
             head(small | length);

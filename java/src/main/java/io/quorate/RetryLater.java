@@ -1,13 +1,13 @@
 package io.quorate;
 
-/** Thrown by a handler to be run again after some time, not before. It counts as an attempt. */
+/** Thrown by a handler to run the task again after a delay of its choice. */
 public final class RetryLater extends Exception {
     private static final long serialVersionUID = 1L;
 
-    /** Seconds from now. */
+    /** The minimum delay, in seconds. */
     public final double afterS;
 
-    /** For what says itself when to come back. */
+    /** Requests a retry after {@code afterS} seconds. {@code why} is recorded as the attempt's error. */
     public RetryLater(double afterS, String why) {
         super(why);
         if (!(afterS >= 0) || Double.isInfinite(afterS)) {
@@ -16,7 +16,7 @@ public final class RetryLater extends Exception {
         this.afterS = afterS;
     }
 
-    /** The same without a reason. */
+    /** Requests a retry after {@code afterS} seconds. */
     public RetryLater(double afterS) {
         this(afterS, "again in " + afterS + " s");
     }

@@ -1,7 +1,7 @@
 /**
- * Handlers of Quorate in Java.
+ * The API for Quorate handlers in Java.
  *
- * <p>Write a class that implements {@link io.quorate.Handler}, say what there is to say of it with {@link io.quorate.Options}, and give its
+ * <p>Implement {@link io.quorate.Handler}, optionally annotate the class with {@link io.quorate.Options}, and pass the
  * jar to a node: {@code quorate node --java app.jar}.
  */
 package io.quorate;

@@ -9,7 +9,7 @@ import io.quorate.Payload;
 import io.quorate.PayloadException;
 import java.util.List;
 
-/** One handler, ready to be called. */
+/** A loaded handler, with its name and class loader. */
 public final class Call {
     private final Handler handler;
     private final String name;
@@ -29,7 +29,7 @@ public final class Call {
         return loader;
     }
 
-    /** The encoded result, null for none. */
+    /** Runs the handler, and returns its encoded result or null. */
     byte[] run(Context context, byte[] arguments) throws Exception {
         Object value = handler.run(context, Payload.arguments(arguments));
         if (value == null) {
@@ -42,7 +42,7 @@ public final class Call {
         }
     }
 
-    /** Answer and reason, encoded. */
+    /** Runs the check, and returns the encoded answer and reason. */
     byte[] check(Context context, byte[] arguments) {
         Answer answer = Answer.UNKNOWN;
         String why = "the check could not tell";
@@ -50,7 +50,7 @@ public final class Call {
             answer = ((Check) handler).check(context, Payload.arguments(arguments));
             why = answer == Answer.UNKNOWN ? why : "";
         } catch (Exception error) {
-            // Its message is not passed on: drivers like to put passwords into them.
+            // The message is left out, because database drivers may include passwords in it.
             why = "the check failed: " + error.getClass().getName();
         }
         String said = answer == null ? "unknown" : answer.name().toLowerCase(java.util.Locale.ROOT).replace('_', ' ');

@@ -22,9 +22,9 @@ import java.util.jar.JarEntry;
 import java.util.jar.JarFile;
 
 /**
- * One jar with handlers, behind a class loader of its own: two jars may bring two versions of one library.
+ * A jar of handlers. Each jar has its own class loader, so two jars can use different versions of a library.
  *
- * <p>Only classes that mention this API are loaded to look for handlers, so a jar with ten thousand others costs no more than reading it.
+ * <p>Only classes that refer to this API are loaded in the search for handlers, which keeps large jars cheap.
  */
 public final class Jar {
     private static final byte[] MENTION = "io/quorate/".getBytes(StandardCharsets.US_ASCII);
@@ -33,7 +33,7 @@ public final class Jar {
     private final ClassLoader loader;
     private final List<Handler> handlers = new ArrayList<>();
 
-    /** Throws an exception whose message says which class cannot be a handler, and why. */
+    /** Loads the handlers. If a class cannot be used, the exception names it and gives the reason. */
     public Jar(String path) throws IOException {
         this.path = Path.of(path);
         URL[] places = {this.path.toUri().toURL()};
@@ -48,7 +48,7 @@ public final class Jar {
         }
     }
 
-    /** Options by name of each handler, in order, encoded. */
+    /** Returns the encoded list of the handlers' options. */
     public byte[] declared() {
         List<Map<String, Object>> all = new ArrayList<>();
         for (Handler handler : handlers) {
@@ -57,7 +57,7 @@ public final class Jar {
         return Payload.encode(all);
     }
 
-    /** The handler of this place in {@link #declared}. */
+    /** Returns the handler at this index of {@link #declared}. */
     public Call call(int index, String name) {
         return new Call(handlers.get(index), name, loader);
     }

@@ -11,7 +11,7 @@ import java.util.logging.Level;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 
-/** What the thread of a task prints and logs is kept with the task: its last part. What other threads print goes where it always would. */
+/** Captures the last part of what a task's thread prints and logs. Other threads write to the original stream. */
 public final class Output extends OutputStream {
     private static final int KEPT_BYTES = 16_384;
     private static final ThreadLocal<Capture> CURRENT = new ThreadLocal<>();
@@ -22,7 +22,7 @@ public final class Output extends OutputStream {
         this.real = real;
     }
 
-    /** Takes the place of both streams, and of the console as the place of logs. */
+    /** Replaces {@code System.out}, {@code System.err} and the root logger's handlers. */
     public static void install() {
         System.setOut(new PrintStream(new Output(System.out), true, StandardCharsets.UTF_8));
         System.setErr(new PrintStream(new Output(System.err), true, StandardCharsets.UTF_8));
@@ -33,7 +33,7 @@ public final class Output extends OutputStream {
         root.addHandler(new Log());
     }
 
-    /** From here on what this thread prints is kept. */
+    /** Starts capturing the output of the current thread. */
     static Capture open() {
         Capture capture = new Capture();
         CURRENT.set(capture);
@@ -62,7 +62,7 @@ public final class Output extends OutputStream {
         }
     }
 
-    /** Belongs to one thread. */
+    /** The captured output of one thread. */
     static final class Capture {
         private final ByteArrayOutputStream kept = new ByteArrayOutputStream();
 
@@ -76,7 +76,7 @@ public final class Output extends OutputStream {
             }
         }
 
-        /** What was printed since the last time; null for nothing. */
+        /** Returns the output since the last call, or null if there is none. */
         String take() {
             if (kept.size() == 0) {
                 return null;
@@ -87,7 +87,7 @@ public final class Output extends OutputStream {
         }
     }
 
-    /** Log records as lines, in the shape that Python's have. */
+    /** Writes log records in the same line format as Python workers. */
     private static final class Log extends Handler {
         private final Formatter formatter = new java.util.logging.SimpleFormatter();
 
@@ -109,7 +109,7 @@ public final class Output extends OutputStream {
 
         @Override
         public void close() {
-            // Nothing is held.
+            // There is nothing to release.
         }
     }
 }

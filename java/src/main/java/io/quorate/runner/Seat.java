@@ -11,13 +11,13 @@ import java.util.Arrays;
 import java.util.List;
 
 /**
- * One thread that runs tasks, one after another, and how it is told to stop from outside.
+ * A worker slot: one thread that runs tasks sequentially, and that other threads can interrupt.
  *
- * <p>Each run has a number. A stop names the run that it means, so one that comes late strikes no other; one that comes before the run has
- * begun strikes it when it does.
+ * <p>A stop request names a run by its number. A late request therefore cannot affect the next run, and an early one
+ * takes effect when its run starts.
  */
 public final class Seat {
-    /** Where progress goes; {@code total} is NaN if it is not known. Called by any thread. */
+    /** Receives progress reports from any thread. {@code total} is NaN if it is unknown. */
     public interface Reports {
         void progress(long seat, long run, double done, double total, String note);
     }
@@ -31,16 +31,16 @@ public final class Seat {
     private long running;
     private volatile long stopped;
 
-    /** For the thread that makes it. */
+    /** Creates a slot for the current thread. */
     public Seat(long number, Reports reports) {
         this.number = number;
         this.reports = reports;
     }
 
     /**
-     * Runs one task and says how it ended.
+     * Runs one task and returns its encoded outcome.
      *
-     * @return null: no result, nothing printed; else a byte that tells what follows: 0 the result; 1 result and output; 2 a failure
+     * @return null without a result or output; else a tag byte and its data: 0 result, 1 result and output, 2 failure
      */
     public byte[] run(
             Call call,
@@ -76,12 +76,12 @@ public final class Seat {
         return result == null ? null : prefixed(0, result);
     }
 
-    /** The same without a trace, for workers that were written before there was one. */
+    /** Runs a task without a trace. Workers that were written before tracing call this overload. */
     public byte[] run(Call call, long run, byte[] arguments, long key, int attempt, String kind, boolean isCheck) {
         return run(call, run, arguments, key, attempt, kind, isCheck, "");
     }
 
-    /** Interrupts this run, if it has not ended. */
+    /** Interrupts the given run, unless it has already ended. */
     public synchronized void stop(long run) {
         stopped = run;
         if (running == run) {
@@ -98,7 +98,7 @@ public final class Seat {
 
     private synchronized void end() {
         running = 0;
-        Thread.interrupted(); // what came too late is nobody's
+        Thread.interrupted(); // clear a late interrupt, so that it cannot affect the next run
     }
 
     private List<Object> failure(Throwable error) {
@@ -126,7 +126,7 @@ public final class Seat {
                 output.take());
     }
 
-    /** Without the frames below the handler, which are the same for all. */
+    /** Returns the stack trace without the runner's own frames. */
     private static String ours(String trace) {
         StringBuilder kept = new StringBuilder();
         for (String line : trace.split("\n")) {

@@ -1,2 +1,2 @@
-/** What Quorate's own process calls. Handlers need nothing of it. */
+/** The classes through which Quorate's workers call handlers. Handlers do not need them. */
 package io.quorate.runner;

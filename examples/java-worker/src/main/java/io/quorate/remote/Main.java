@@ -12,8 +12,8 @@ import java.nio.file.Path;
 /**
  * {@code java -jar java-worker.jar node1:7402 app.jar}: runs the handlers of a jar for a node.
  *
- * <p>What it shows the node comes from the environment: QUORATE_WORKERS_TOKEN or QUORATE_WORKERS_TOKEN_FILE; QUORATE_WORKERS_CA, and
- * QUORATE_WORKERS_CERTIFICATE with QUORATE_WORKERS_KEY, for TLS. QUORATE_WORKERS_SLOTS: how many tasks run at once.
+ * <p>Credentials come from the environment: QUORATE_WORKERS_TOKEN or QUORATE_WORKERS_TOKEN_FILE, and for TLS
+ * QUORATE_WORKERS_CA, QUORATE_WORKERS_CERTIFICATE and QUORATE_WORKERS_KEY. QUORATE_WORKERS_SLOTS sets the concurrency.
  */
 public final class Main {
     private Main() {}

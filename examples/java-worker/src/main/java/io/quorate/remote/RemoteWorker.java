@@ -32,8 +32,8 @@ import java.util.concurrent.TimeUnit;
 /**
  * Runs the handlers of a jar for a node, in this JVM.
  *
- * <p>The protocol is that of workers.proto; what is to be said, and said again after a broken stream, is in {@link Said}. A task with a lease
- * must not outlive it, and no thread can be ended from outside: it is interrupted a second before, and if it still runs then, the JVM ends.
+ * <p>The protocol is defined in workers.proto. A task must not outlive its lease, but Java cannot kill a thread. So the
+ * task is interrupted a second before its lease ends, and the JVM exits if it is still running at the end.
  */
 public final class RemoteWorker {
     private static final int MESSAGE_BYTES_MAX = 16 << 20;
@@ -54,21 +54,21 @@ public final class RemoteWorker {
     private final Map<String, Call> calls = new HashMap<>();
     private final CountDownLatch ended = new CountDownLatch(1);
 
-    // Everything below belongs to whoever holds the lock of `this`.
+    // The following fields are guarded by `this`.
     private final Said said;
-    private final Map<Long, Run> runs = new HashMap<>(); // given and not ended
+    private final Map<Long, Run> runs = new HashMap<>(); // received and unfinished tasks, by number
     private final ArrayDeque<Run> queue = new ArrayDeque<>();
-    private final Map<Long, Long> beats = new HashMap<>(); // number -> when it was said
-    private long heardNanos; // when the last beat that the node has heard was said
+    private final Map<Long, Long> beats = new HashMap<>(); // the send time of each heartbeat, by number
+    private long heardNanos; // the send time of the last acknowledged heartbeat
     private long lease;
     private long leaseEndNanos;
-    private boolean isWelcome; // this and the next three: of this stream
+    private boolean isWelcome; // this field and the next three describe the current stream
     private boolean isDrained;
     private boolean isBroken;
     private Status why;
     private boolean isLeaving;
 
-    /** {@code token}: null for none. */
+    /** Creates a worker for the node at "host:port". {@code token} may be null. */
     public RemoteWorker(String node, Jar jar, int slots, String token, ChannelCredentials credentials) {
         this.node = node;
         this.token = token;
@@ -86,7 +86,7 @@ public final class RemoteWorker {
         daemon("clock", 0, ignored -> watch());
     }
 
-    /** Serves until {@link #stop}, or until the node refuses it: then the answer says why. */
+    /** Serves until {@link #stop} is called, and returns null. If the node refuses the worker, returns the reason. */
     public String run() throws InterruptedException {
         ManagedChannel channel = Grpc.newChannelBuilder(node, credentials)
                 .maxInboundMessageSize(MESSAGE_BYTES_MAX)
@@ -114,7 +114,7 @@ public final class RemoteWorker {
         }
     }
 
-    /** In plain words only the innermost cause says it. A node that does not like a certificate hangs up, and says nothing at all. */
+    /** Describes an error by its root cause. A node that rejects a certificate just closes the connection. */
     private String reason(Status end) {
         Throwable cause = end.getCause();
         while (cause != null && cause.getCause() != null) {
@@ -124,7 +124,7 @@ public final class RemoteWorker {
         return isWelcome ? said : said + " (is it there, and does it accept the certificate of this worker?)";
     }
 
-    /** Takes nothing more; waits until what runs has ended and the node knows. */
+    /** Stops accepting tasks, and waits until the node has acknowledged the outcomes of the running ones. */
     public void stop(long graceMs) {
         synchronized (this) {
             isLeaving = true;
@@ -137,7 +137,7 @@ public final class RemoteWorker {
         }
     }
 
-    /** One stream, from its beginning to its end. */
+    /** Serves one stream until it ends, and returns its status. */
     private Status converse(ManagedChannel channel) throws InterruptedException {
         WorkersGrpc.WorkersStub stub = WorkersGrpc.newStub(channel);
         if (token != null) {
@@ -199,12 +199,12 @@ public final class RemoteWorker {
         }
     }
 
-    /** Nothing more comes, everything has ended, and the node knows. */
+    /** Returns whether the stream is drained, all tasks have ended, and all outcomes are acknowledged. */
     private boolean isOver() {
         return isDrained && runs.isEmpty() && said.isHeard();
     }
 
-    /** What the node says. */
+    /** Receives the node's messages. */
     private final class Ear implements StreamObserver<ToWorker> {
         @Override
         public void onNext(ToWorker word) {
@@ -239,7 +239,7 @@ public final class RemoteWorker {
             case WELCOME -> {
                 isWelcome = true;
                 said.welcome();
-                if (!word.getWelcome().getIsResumed()) { // the node knows nothing of what is here
+                if (!word.getWelcome().getIsResumed()) { // the node has reassigned this worker's tasks
                     for (Run run : runs.values()) {
                         run.isDropped = true;
                         run.stop(TaskEnd.Status.CANCELLED);
@@ -267,7 +267,7 @@ public final class RemoteWorker {
             }
             case RECALL -> word.getRecall().getNumbersList().forEach(number -> giveBack(runs.get(number)));
             case BEAT -> {
-                // All is counted from the moment at which this side asked, so that no delay on the way makes a lease or a task last longer.
+                // Count from when the heartbeat was sent, so that network delay cannot extend a lease or an expiry.
                 beats.keySet().removeIf(number -> number < word.getBeat().getNumber());
                 Long asked = beats.get(word.getBeat().getNumber());
                 if (asked != null) {
@@ -281,16 +281,16 @@ public final class RemoteWorker {
         }
     }
 
-    /** What has not begun ends here. */
+    /** Returns a task to the node, unless it has started. */
     private void giveBack(Run run) {
         if (run != null && !run.hasBegun()) {
-            run.isDropped = true; // its place in the queue is skipped
+            run.isDropped = true; // its entry in the queue will be skipped
             runs.remove(run.task.getNumber());
             said.ended(TaskEnd.newBuilder().setNumber(run.task.getNumber()).setStatus(TaskEnd.Status.RETURNED));
         }
     }
 
-    /** One thread that runs tasks, one after the other. */
+    /** Runs tasks sequentially on the current thread. */
     private void serveSeat(long number) {
         Seat seat = new Seat(number, (ignored, run, done, total, note) -> report(run, done, total, note));
         while (true) {
@@ -325,7 +325,7 @@ public final class RemoteWorker {
                 try {
                     wait();
                 } catch (InterruptedException late) {
-                    continue; // it was meant for a task that has ended
+                    continue; // the interrupt was meant for a task that has already ended
                 }
             } else if (!run.isDropped) {
                 if (run.task.getLease() != 0 && !isHeld(run.task.getLease())) {
@@ -352,7 +352,7 @@ public final class RemoteWorker {
         }
     }
 
-    /** Ends what has run for too long, and what runs under a lease that is about to end. */
+    /** Stops tasks that have timed out, or whose lease is about to end. */
     private void watch() {
         while (true) {
             try {

@@ -11,18 +11,18 @@ import java.lang.management.ThreadMXBean;
 import java.util.Arrays;
 import java.util.List;
 
-/** One run of one task, from its arrival to its end. All but {@link #carryOut} happens under the worker's lock. */
+/** One run of a task. Every method except {@link #carryOut} requires the worker's lock. */
 final class Run {
     private static final ThreadMXBean CLOCKS = ManagementFactory.getThreadMXBean();
 
     final TaskRun task;
-    private final long expiresNanos; // it must not begin from then on, if the task says so
-    Seat seat; // while it runs
-    long deadlineNanos; // while it runs; 0: none
-    TaskEnd.Status stopped; // why it was told to stop
-    boolean isDropped; // nobody wants to hear of it
+    private final long expiresNanos; // if the task has an expiry, it must not start after this time
+    Seat seat; // set while the task runs
+    long deadlineNanos; // set while the task runs; 0 means no time limit
+    TaskEnd.Status stopped; // the reason for a stop request, or null
+    boolean isDropped; // its outcome must not be reported
 
-    /** {@code heardNanos}: from when on the task's time is counted. */
+    /** Creates a run whose expiry is counted from {@code heardNanos}. */
     Run(TaskRun task, long heardNanos) {
         this.task = task;
         this.expiresNanos = heardNanos + (long) (task.getExpiresInS() * 1e9);
@@ -32,7 +32,7 @@ final class Run {
         return seat != null;
     }
 
-    /** Its thread is interrupted; also if that is just about to begin. */
+    /** Interrupts the run, even if it is only about to start. */
     void stop(TaskEnd.Status why) {
         if (stopped == null) {
             stopped = why;
@@ -42,7 +42,7 @@ final class Run {
         }
     }
 
-    /** Runs it to its end, in the thread of its seat. */
+    /** Runs the task on its slot's thread, and returns the outcome. */
     TaskEnd.Builder carryOut(Call call) {
         long began = System.nanoTime();
         if (task.hasExpiresInS() && began - expiresNanos >= 0) {

@@ -14,9 +14,9 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * What this worker has to say, and what it has said without knowing that it was heard. Used under the worker's lock.
+ * Buffers the worker's outgoing messages. Every method requires the worker's lock.
  *
- * <p>Whatever was written into a stream that broke may be lost. So each message of ends has a serial and is kept until the node names it.
+ * <p>A broken stream may lose messages. So outcomes have serial numbers, and are kept until the node acknowledges them.
  */
 final class Said {
     private static final int ENDS_MAX = 200;
@@ -39,7 +39,7 @@ final class Said {
         this.handlers = handlers;
     }
 
-    /** A new session: nothing of the old one counts. */
+    /** Starts a new session, and discards the messages of the previous one. */
     void begin(String session) {
         this.session = session;
         serial = 0;
@@ -49,7 +49,7 @@ final class Said {
         again.clear();
     }
 
-    /** The first word of a stream. {@code running}: what has not ended. */
+    /** Returns the first message of a stream. {@code running} has the numbers of the unfinished tasks. */
     FromWorker hello(Collection<Long> running) {
         WorkerHello.Builder hello = WorkerHello.newBuilder()
                 .setProtocol(1)
@@ -65,7 +65,7 @@ final class Said {
         return FromWorker.newBuilder().setHello(hello).build();
     }
 
-    /** The node has answered the hello: from here on everything may be said, and first what the last stream said without being heard. */
+    /** Records the node's welcome. Messages may be sent from now on, starting with the unacknowledged ones. */
     void welcome() {
         isWelcome = true;
         unheard.forEach(message -> again.add(FromWorker.newBuilder().setEnded(message).build()));
@@ -86,17 +86,17 @@ final class Said {
         }
     }
 
-    /** The node knows everything. */
+    /** Returns whether the node has acknowledged every outcome. */
     boolean isHeard() {
         return ends.isEmpty() && unheard.isEmpty();
     }
 
-    /** There is something to say, and it may be said. */
+    /** Returns whether {@link #take} would return any messages. */
     boolean hasNews() {
         return isWelcome && !(again.isEmpty() && ends.isEmpty() && progress.isEmpty());
     }
 
-    /** What is to be said now. */
+    /** Returns the messages to send now. */
     List<FromWorker> take() {
         List<FromWorker> words = new ArrayList<>();
         if (!isWelcome) {
