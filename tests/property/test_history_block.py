@@ -81,7 +81,23 @@ def test_a_time_that_cannot_be_is_taken_for_the_end() -> None:
 
 
 @given(RUNS, st.data())
-def test_damaged_bytes_are_an_error_that_says_so(runs: list[EndedRun], data: st.DataObject) -> None:
+def test_a_truncated_block_is_an_error(runs: list[EndedRun], data: st.DataObject) -> None:
+    value = encode_block("n1", runs)
+    with pytest.raises(RecordError):
+        decode_block(value[: data.draw(st.integers(0, len(value) - 1))])
+
+
+@given(RUNS, st.data())
+def test_columns_that_do_not_match_their_checksum_are_an_error(runs: list[EndedRun], data: st.DataObject) -> None:
+    value = bytearray(encode_block("n1", runs))
+    value[-data.draw(st.integers(1, 4))] ^= data.draw(st.integers(1, 255))  # the block ends with zlib's checksum
+    with pytest.raises(RecordError, match="damaged"):
+        decode_block(bytes(value)).runs()
+
+
+@given(RUNS, st.data())
+def test_arbitrary_damage_raises_no_other_exception(runs: list[EndedRun], data: st.DataObject) -> None:
+    """The index has no checksum of its own, so damage there may go unnoticed. Kafka checksums the whole record."""
     value = bytearray(encode_block("n1", runs))
     for _ in range(data.draw(st.integers(1, 3))):
         value[data.draw(st.integers(0, len(value) - 1))] = data.draw(st.integers(0, 255))

@@ -40,6 +40,7 @@ def test_a_task_that_does_not_run_is_not_interrupted(interrupts: MainThreadInter
     interrupts.running = 7
     interrupts.cancel(6)
     interrupts.cancel(8)
+    assert interrupts.interrupted == 0
 
 
 def test_a_signal_that_comes_late_does_not_interrupt_the_next_task(interrupts: MainThreadInterrupt) -> None:
