@@ -21,7 +21,7 @@ from bench.guarantee_handlers import read_left
 from bench.measurement import bench_options, figure, tell
 from bench.node_group import disk_directory
 from bench.running_cluster import running_cluster
-from quorate.cluster.local.audit import Verdict, judge
+from quorate.cluster.local.audit import AuditResult, judge
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskState
@@ -42,7 +42,7 @@ HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 class Recovery:
     """The result of one kill. `all_done_s` counts from the kill, and is None if it exceeded `DONE_WITHIN_S`."""
 
-    verdict: Verdict
+    verdict: AuditResult
     all_done_s: float | None
     done_before: int  # tasks that had run before the kill
 

@@ -13,7 +13,7 @@ from typing import Protocol
 
 import psutil
 
-from quorate.cluster.chaos.network import Way
+from quorate.cluster.chaos.network import Direction
 from quorate.cluster.chaos.plan import Kind, Maintenance, Target
 from quorate.cluster.chaos.proxy import Rule
 from quorate.cluster.chaos.site import Site
@@ -198,7 +198,7 @@ class Disturb:
 
     name: str
     target: Target
-    ways: Way = Way.ALL
+    ways: Direction = Direction.ALL
     rule: Rule = CUT
     lasts_s: tuple[float, float] = PAUSED_S
     heals_s: float = 0.5

@@ -27,7 +27,7 @@ from quorate.cluster.chaos.faults import (
     UseUpDescriptors,
     UseUpMemory,
 )
-from quorate.cluster.chaos.network import Way
+from quorate.cluster.chaos.network import Direction
 from quorate.cluster.chaos.plan import Target
 
 SLOW_FLUSH_S = 0.3  # the election timeout is at least 0.4 s
@@ -48,12 +48,12 @@ KINDS: tuple[Fault, ...] = (
     KillRelay(name="kill the relay of the outbox"),
     Restart(name="restart a node"),
     Disturb(name="cut off a node", target=Target.NODE),
-    Disturb(name="cut the leader from its peers", target=Target.LEADER, ways=Way.PEERS),
-    Disturb(name="cut all nodes apart", target=Target.ALL_NODES, ways=Way.PEERS),
-    Disturb(name="cut what a node sends", target=Target.NODE, ways=Way.TO_PEERS | Way.TO_KAFKA),
-    Disturb(name="cut what a node receives", target=Target.NODE, ways=Way.FROM_PEERS | Way.FROM_KAFKA),
-    Disturb(name="cut a node from Kafka", target=Target.NODE, ways=Way.KAFKA),
-    Disturb(name="cut all nodes from Kafka", target=Target.ALL_NODES, ways=Way.KAFKA),
+    Disturb(name="cut the leader from its peers", target=Target.LEADER, ways=Direction.PEERS),
+    Disturb(name="cut all nodes apart", target=Target.ALL_NODES, ways=Direction.PEERS),
+    Disturb(name="cut what a node sends", target=Target.NODE, ways=Direction.TO_PEERS | Direction.TO_KAFKA),
+    Disturb(name="cut what a node receives", target=Target.NODE, ways=Direction.FROM_PEERS | Direction.FROM_KAFKA),
+    Disturb(name="cut a node from Kafka", target=Target.NODE, ways=Direction.KAFKA),
+    Disturb(name="cut all nodes from Kafka", target=Target.ALL_NODES, ways=Direction.KAFKA),
     Disturb(name="delay what all nodes send", target=Target.ALL_NODES, rule=LATE),
     Disturb(name="lose packets of all nodes", target=Target.ALL_NODES, rule=LOSSY),
     Disturb(name="throttle a node", target=Target.NODE, rule=NARROW),

@@ -18,7 +18,7 @@ PROXY_HOST = "127.0.0.2"  # Linux treats all of 127.0.0.0/8 as loopback
 _NODE = "a node"  # the source of every Kafka connection; the broker's port identifies the node
 
 
-class Way(enum.Flag):
+class Direction(enum.Flag):
     """A direction of traffic between a node and its peers or Kafka."""
 
     TO_PEERS = enum.auto()
@@ -49,20 +49,20 @@ class Network:
         self._between_nodes.stop()
         self._to_kafka.stop()
 
-    def strike(self, names: Iterable[str], ways: Way, rule: Rule) -> None:
+    def strike(self, names: Iterable[str], ways: Direction, rule: Rule) -> None:
         """Apply `rule` to these directions of each node's traffic, including among these nodes, until `heal`."""
         between_nodes: dict[Pair, Rule] = {}
         to_kafka: dict[Pair, Rule] = {}
         for name in names:
             own, brokers = self._peers[name], self._kafka[name]
             others = [address for address in self._peers.values() if address != own]
-            if Way.TO_PEERS in ways:
+            if Direction.TO_PEERS in ways:
                 between_nodes |= {(own, other): rule for other in others}
-            if Way.FROM_PEERS in ways:
+            if Direction.FROM_PEERS in ways:
                 between_nodes |= {(other, own): rule for other in others}
-            if Way.TO_KAFKA in ways:
+            if Direction.TO_KAFKA in ways:
                 to_kafka |= {(_NODE, broker): rule for broker in brokers}
-            if Way.FROM_KAFKA in ways:
+            if Direction.FROM_KAFKA in ways:
                 to_kafka |= {(broker, _NODE): rule for broker in brokers}
         self._between_nodes.set_rules(between_nodes)
         self._to_kafka.set_rules(to_kafka)

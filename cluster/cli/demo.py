@@ -28,7 +28,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextC
 from rich.table import Table
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.audit import Verdict, judge
+from quorate.cluster.local.audit import AuditResult, judge
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError, Unavailable
@@ -57,7 +57,7 @@ class Report:
     """The results of the demo. `--json` prints the verdict's fields first, and then the others in this order."""
 
     files: int
-    verdict: Verdict
+    verdict: AuditResult
     dead: int
     seconds_without_leader: float
     elapsed_s: float

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdict:
+class AuditResult:
     """The result of an audit. `effects` and `doubled_effects` count effects, and the other fields count keys."""
 
     submitted: int  # distinct keys that Kafka holds: a record written twice is one task
@@ -28,12 +28,12 @@ class Verdict:
 
 def judge(
     *, submitted: Iterable[int], executed: Iterable[int], effects: Iterable[int], dead: Iterable[int] = ()
-) -> Verdict:
+) -> AuditResult:
     """Compare the sources. `effects` has one entry per effect. `dead` tasks failed permanently and need no effect."""
     submitted_keys, executed_keys = set(submitted), set(executed)
     effect_list = list(effects)
     effect_keys = set(effect_list)
-    return Verdict(
+    return AuditResult(
         submitted=len(submitted_keys),
         executed=len(executed_keys),
         lost=len(submitted_keys - executed_keys),

@@ -10,7 +10,7 @@ from enum import StrEnum
 from quorate.cluster.engine.members.diagnosis import diagnose
 from quorate.cluster.values.topics import LANES
 from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView
-from quorate.cluster.web.node_calls import Said
+from quorate.cluster.web.node_calls import NodeResponse
 
 STALL_S = 60.0
 
@@ -31,8 +31,8 @@ class Alarm:
 
 
 def alarms(
-    nodes: Sequence[Said[NodeView]],
-    lanes: Sequence[Said[LanesView]],
+    nodes: Sequence[NodeResponse[NodeView]],
+    lanes: Sequence[NodeResponse[LanesView]],
     handlers: HandlersView | None,
     machines: Sequence[MachineView],
     now_ms: int,
@@ -49,7 +49,9 @@ def alarms(
     return sorted(found, key=lambda alarm: list(Level).index(alarm.level))
 
 
-def _of_members(nodes: Sequence[Said[NodeView]], machines: Sequence[MachineView], now_ms: int) -> Iterator[Alarm]:
+def _of_members(
+    nodes: Sequence[NodeResponse[NodeView]], machines: Sequence[MachineView], now_ms: int
+) -> Iterator[Alarm]:
     there = [one.value for one in nodes if one.value is not None]
     for one in diagnose(there, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
         yield _alarm(Level.BAD if one.is_wrong else Level.ODD, f"{one.about}: {one.sentence}", "")
@@ -72,7 +74,7 @@ def _of_lanes(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
             yield _alarm(Level.BAD, text, "lanes")
 
 
-def _of_tasks(nodes: Sequence[Said[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
+def _of_tasks(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
     counters = next((one.value.counters for one in nodes if one.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
         text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."

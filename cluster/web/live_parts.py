@@ -11,7 +11,7 @@ from typing import Any
 from quorate.cluster.web import snapshots
 from quorate.cluster.web.alarms import alarms
 from quorate.cluster.web.feeds import Part
-from quorate.cluster.web.node_calls import NodeCalls, Said
+from quorate.cluster.web.node_calls import NodeCalls, NodeResponse
 from quorate.cluster.web.page_access import Visitor
 from quorate.cluster.web.snapshots import Json
 
@@ -57,5 +57,5 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     }
 
 
-def _there(said: Sequence[Said[Any]]) -> list[Any]:
+def _there(said: Sequence[NodeResponse[Any]]) -> list[Any]:
     return [one.value for one in said if one.value is not None]

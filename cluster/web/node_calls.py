@@ -33,7 +33,7 @@ Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Said(Generic[Value]):
+class NodeResponse(Generic[Value]):
     """One node's response. If it did not respond, `value` is None and `why` has the reason."""
 
     name: str
@@ -60,9 +60,9 @@ class NodeCalls:
         own: NodeView = await self._once(("own",), lambda: asyncio.to_thread(self._answers.view))
         return own
 
-    async def each(self, visitor: Visitor, call: str, /, **fields: Any) -> list[Said[Any]]:
+    async def each(self, visitor: Visitor, call: str, /, **fields: Any) -> list[NodeResponse[Any]]:
         """Make a call to every member. The local node's response comes first, then the others by name."""
-        said: list[Said[Any]] = await self._once(
+        said: list[NodeResponse[Any]] = await self._once(
             (visitor.token, call, *fields.items()), lambda: self._ask_each(visitor, call, fields)
         )
         return said
@@ -104,19 +104,19 @@ class NodeCalls:
             self._kept[key] = now, asyncio.create_task(ask())
         return await asyncio.shield(self._kept[key][1])
 
-    async def _ask_each(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[Said[Any]]:
+    async def _ask_each(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[NodeResponse[Any]]:
         call = CALLS[name]
         request, channels = request_of(call, fields), self._channels_of(visitor)
 
-        async def ask(member: PeerView) -> Said[Any]:
+        async def ask(member: PeerView) -> NodeResponse[Any]:
             shown = member.name or member.peer
             if not member.api:
-                return Said(name=shown, peer=member.peer, value=None, why="no contact since this node started")
+                return NodeResponse(name=shown, peer=member.peer, value=None, why="no contact since this node started")
             try:
                 answer = await channels.call(member.api, name, request, ANSWER_S)
             except QuorateError as error:
-                return Said(name=shown, peer=member.peer, value=None, why=str(error))
-            return Said(name=shown, peer=member.peer, value=value_of(call, answer))
+                return NodeResponse(name=shown, peer=member.peer, value=None, why=str(error))
+            return NodeResponse(name=shown, peer=member.peer, value=value_of(call, answer))
 
         return list(await asyncio.gather(*map(ask, _members(await self.own()))))
 

@@ -18,7 +18,7 @@ from quorate.cluster.values.views import (
     RunnerView,
     RunsView,
 )
-from quorate.cluster.web.node_calls import Said
+from quorate.cluster.web.node_calls import NodeResponse
 from quorate.executor.histogram import Histogram
 
 Json = dict[str, Any]
@@ -26,7 +26,7 @@ LONGEST_MAX = 20
 REASONS_MAX = 100
 
 
-def cluster(nodes: Sequence[Said[NodeView]], backlog: Sequence[BacklogView]) -> Json:
+def cluster(nodes: Sequence[NodeResponse[NodeView]], backlog: Sequence[BacklogView]) -> Json:
     """Return the members and the backlog. A round-trip time is None if that peer is disconnected or unmeasured."""
     return {
         "members": [_member(one) for one in nodes],
@@ -35,7 +35,7 @@ def cluster(nodes: Sequence[Said[NodeView]], backlog: Sequence[BacklogView]) -> 
     }
 
 
-def _member(said: Said[NodeView]) -> Json:
+def _member(said: NodeResponse[NodeView]) -> Json:
     shown: Json = {"name": said.name, "peer": said.peer, "why": said.why}
     node = said.value
     if node is None:
@@ -77,7 +77,7 @@ def history(runs: Iterable[RunsView]) -> Json:
     }
 
 
-def lanes(views: Sequence[Said[LanesView]]) -> Json:
+def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
     there = [one.value for one in views if one.value is not None]
     newest = max(there, key=lambda view: view.backlog_ms, default=None)
     backlog = {one.lane: one for one in (() if newest is None else newest.backlog)}
@@ -147,9 +147,9 @@ def handlers(
         for one in view.handlers:
             parts.setdefault(one.handler, []).append(one)
     declared = {name for view in sources for source in view.sources for name in source.handlers}
-    learnt: dict[str, list[Json]] = {}
+    learned: dict[str, list[Json]] = {}
     for label in labels:
-        learnt.setdefault(label.handler, []).append({**asdict(label), "node": names.get(label.node, label.node)})
+        learned.setdefault(label.handler, []).append({**asdict(label), "node": names.get(label.node, label.node)})
     paused = {one.subject.removeprefix("handler:") for one in limits.paused if one.subject.startswith("handler:")}
     numbers = {one.subject.removeprefix("handler:"): one.value for one in limits.numbers}
     return {
@@ -160,7 +160,7 @@ def handlers(
                 "is_there": name in declared,
                 "paused": name in paused,
                 "limit": numbers.get(name),
-                "labels": learnt.get(name, ()),
+                "labels": learned.get(name, ()),
             }
             for name in sorted(declared | parts.keys())
         ],

@@ -54,7 +54,7 @@ class Labels:
         declared = self._handlers.get(handler)
         if declared is not None and declared.lane is not None:
             return declared.lane
-        return self._learnt_lane(handler, kind, is_async=declared is not None and declared.is_async)
+        return self._learned_lane(handler, kind, is_async=declared is not None and declared.is_async)
 
     def form(self, handler: str, kind: str, *, alone: bool = False) -> Form:
         """Return the type of runner for these tasks. With `alone`, each task needs a process to itself."""
@@ -199,7 +199,7 @@ class Labels:
 
     # Labels.
 
-    def _learnt_lane(self, handler: str, kind: str, *, is_async: bool) -> Lane:
+    def _learned_lane(self, handler: str, kind: str, *, is_async: bool) -> Lane:
         row = self._rows.find(handler, kind)
         peer = self._peers.get((handler, kind))
         resource = Resource.IO if is_async else Resource.CPU
@@ -256,10 +256,10 @@ class Labels:
         declared = self._handlers.get(key[0])
         if declared is None or declared.lane is None:
             return
-        learnt = self._learnt_lane(*key, is_async=declared.is_async)
-        if learnt is not declared.lane:
+        learned = self._learned_lane(*key, is_async=declared.is_async)
+        if learned is not declared.lane:
             row.is_warned = True
-            why = f"measurements suggest {learnt}: {row.classifier.why}"
+            why = f"measurements suggest {learned}: {row.classifier.why}"
             self._log.note(now, _subject(*key), f"keep the declared lane {declared.lane}", why)
 
     # Adjusting the cutoffs.

@@ -217,14 +217,14 @@ class Backlog:
                 if queue.queued:
                     self._lane(queue).enter(queue, now)
                     self._count_arrivals(queue, queue.queued)
-            self.learnt(queue, now)
+            self.learned(queue, now)
 
     def settle(self, now: float) -> None:
         """Relabel all queues after sources have changed or a runner is ready. Queues of removed handlers stay."""
         for handler in self.uses.keys() & self._handlers.keys():
             self.relabel(handler, "", now)
 
-    def learnt(self, queue: HandlerQueue, now: float) -> None:
+    def learned(self, queue: HandlerQueue, now: float) -> None:
         """Mark a queue as known if it now has a label."""
         if queue.is_unknown and not self._is_unknown(queue):
             self._lane(queue).known(queue, is_unknown=False, now=now)

@@ -226,7 +226,7 @@ class Scheduler:
         if queue is None:
             return
         if queue.is_unknown:
-            self.backlog.learnt(queue, now)
+            self.backlog.learned(queue, now)
         if queue.form is not Form.PROCESS:
             pool = self.backlog.pool_of(queue)
             if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
@@ -274,7 +274,7 @@ class Scheduler:
         self._relabelled(self.labels.tell(labels), now)
         self.view.revision += 1
         for queue in self.backlog.queues():
-            self.backlog.learnt(queue, now)
+            self.backlog.learned(queue, now)
 
     def label_changes(self) -> list[Label]:
         """Return the labels that have changed since the last call."""

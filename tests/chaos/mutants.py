@@ -95,7 +95,7 @@ MUTANTS: dict[str, Mutant] = {
                 "return until_s >= 0",
             ),
             Edit(
-                "cluster/engine/life/surroundings.py",
+                "cluster/engine/life/node_events.py",
                 "is_unsafe = task.session != store.session or not store.is_leased",
                 "is_unsafe = False",
             ),

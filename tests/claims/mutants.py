@@ -10,9 +10,9 @@ from quorate.cluster.engine.cancels.cancel_answer import Known, Whose
 from quorate.cluster.engine.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.engine.life.batches import Batches
 from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
+from quorate.cluster.engine.life.node_events import NodeEvents
 from quorate.cluster.engine.life.run_rules import RunRules
 from quorate.cluster.engine.life.steps import Steps
-from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.engine.tables.cancels import CancelsState
 from quorate.consensus import ClaimKind
@@ -159,11 +159,11 @@ def _complete_unfinished(self: Steps, task: ClaimedTask) -> None:
     _finish(self, task, is_final=False)
 
 
-def _forget_doubles(self: Surroundings, task: ClaimedTask, origin: object) -> None:
+def _forget_doubles(self: NodeEvents, task: ClaimedTask, origin: object) -> None:
     task.doubles = [record for record in task.doubles if origin not in (None, record.place.origin)]
 
 
-def _claims_of_closed_sessions(self: Surroundings, session: int) -> None:
+def _claims_of_closed_sessions(self: NodeEvents, session: int) -> None:
     """It never hears that its session was closed."""
     if not self._store.session:
         self._store.session = session
@@ -222,8 +222,8 @@ MUTANTS: dict[str, Mutant] = {
     "lost-runs-again": _mutant(Steps, "store_retry", _same_attempt_again),
     "lost-is-released": _mutant(Steps, "store_retry", _release_what_ran),
     "completed-instead-of-given-back": _mutant(Steps, "drop", _complete_unfinished),
-    "revoked-doubles-are-forgotten": _mutant(Surroundings, "_give_back_doubles", _forget_doubles),
-    "claims-of-closed-sessions": _mutant(Surroundings, "session_opened", _claims_of_closed_sessions),
+    "revoked-doubles-are-forgotten": _mutant(NodeEvents, "_give_back_doubles", _forget_doubles),
+    "claims-of-closed-sessions": _mutant(NodeEvents, "session_opened", _claims_of_closed_sessions),
 }
 OF_CANCELLATIONS: dict[str, Mutant] = {
     "marked-before-all-have-looked": _mutant(cancelling, "silent", _nobody_is_silent),

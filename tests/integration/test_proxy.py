@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.cluster.chaos.network import PROXY_HOST, Network, Way
+from quorate.cluster.chaos.network import PROXY_HOST, Direction, Network
 from quorate.cluster.chaos.proxy import SENT_AGAIN_S, Proxy, Rule, source_in_hello
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus.transport.frames import FrameWriter
@@ -261,11 +261,11 @@ def test_a_stopped_reader_fills_bounded_buffers_and_loses_nothing(world: World) 
     assert got == sent
 
 
-WAYS = (Way.TO_PEERS, Way.FROM_PEERS, Way.TO_KAFKA, Way.FROM_KAFKA)
+WAYS = (Direction.TO_PEERS, Direction.FROM_PEERS, Direction.TO_KAFKA, Direction.FROM_KAFKA)
 
 
-@pytest.mark.parametrize("cut", [*WAYS, Way.PEERS, Way.KAFKA, Way.ALL], ids=str)
-def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Way) -> None:
+@pytest.mark.parametrize("cut", [*WAYS, Direction.PEERS, Direction.KAFKA, Direction.ALL], ids=str)
+def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Direction) -> None:
     # Given two nodes, each with its way to Kafka, and a connection on each way of the first
     listening = free_addresses(4)
     dialled = [address.replace("127.0.0.1", PROXY_HOST) for address in listening]
@@ -281,10 +281,10 @@ def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Way) 
         expect(far_peer, hello(a, b))
         expect(far_kafka, b"?")
         ends = {
-            Way.TO_PEERS: (peer, far_peer),
-            Way.FROM_PEERS: (far_peer, peer),
-            Way.TO_KAFKA: (kafka, far_kafka),
-            Way.FROM_KAFKA: (far_kafka, kafka),
+            Direction.TO_PEERS: (peer, far_peer),
+            Direction.FROM_PEERS: (far_peer, peer),
+            Direction.TO_KAFKA: (kafka, far_kafka),
+            Direction.FROM_KAFKA: (far_kafka, kafka),
         }
 
         # When some ways of it are cut

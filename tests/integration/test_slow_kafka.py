@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.cluster.chaos.network import PROXY_HOST, Network, Way
+from quorate.cluster.chaos.network import PROXY_HOST, Direction, Network
 from quorate.cluster.chaos.proxy import Rule
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.queries.lag import TopicEnds
@@ -25,7 +25,7 @@ def ways(kafka_parts, tmp_path_factory):
     try:
         ensure_topics(broker.start(), [TOPIC], timeout_s=WITHIN_S)
         with Network({"node": peer}, {"node": [far]}) as network:
-            network.strike(["node"], Way.FROM_KAFKA, Rule(delay_s=0.6))
+            network.strike(["node"], Direction.FROM_KAFKA, Rule(delay_s=0.6))
             yield broker.bootstrap, far
     finally:
         broker.stop()

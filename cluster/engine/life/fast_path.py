@@ -25,6 +25,7 @@ from quorate.cluster.engine.life.fast_path_events import (
     Bury,
     Complete,
     Delivered,
+    Disposal,
     Done,
     Drop,
     Ending,
@@ -40,7 +41,6 @@ from quorate.cluster.engine.life.fast_path_events import (
     StoreDead,
     StoreResults,
     Undecodable,
-    Way,
 )
 from quorate.cluster.values.envelope import Envelope, decode_envelope
 from quorate.cluster.values.records import RecordPlace, Source
@@ -146,7 +146,7 @@ class FastPath:
         metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
         fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces, metadata
         rows = zip(keys, keys, repeat(1), handlers, arguments, kinds, *fixed)
-        if not event.ways and self._are_new(keys):
+        if not event.disposals and self._are_new(keys):
             self._running.update(zip(keys, entries, strict=True))
             self.held_bytes += sum(map(len, event.values))
             return [Run(tasks=list(map(_task, repeat(Task), rows)))]
@@ -155,9 +155,9 @@ class FastPath:
         for key, entry, row in zip(keys, entries, rows, strict=True):
             if key in self._running or key in self._ended:
                 self.add_double(key, entry)
-            elif (way := event.ways.get(key)) is not None:
+            elif (disposal := event.disposals.get(key)) is not None:
                 self.held_bytes += len(entry[2])
-                instructions.append(self._send_away(key, entry, way))
+                instructions.append(self._dispose(key, entry, disposal))
             else:
                 self.held_bytes += len(entry[2])
                 self._running[key] = entry
@@ -171,16 +171,16 @@ class FastPath:
             and len(set(keys)) == len(keys)
         )
 
-    def _send_away(self, key: int, entry: Entry, way: Way) -> Instruction:
+    def _dispose(self, key: int, entry: Entry, disposal: Disposal) -> Instruction:
         self._ended[key] = entry
-        match way:
+        match disposal:
             case Drop():
-                return Mark(keys=[key], outcome=way.outcome)
+                return Mark(keys=[key], outcome=disposal.outcome)
             case Bury():
                 self._after_store[key] = "dead"
-                return StoreDead(key=key, raw_key=b"", value=entry[2], reason=way.reason, queue=entry[0].queue)
+                return StoreDead(key=key, raw_key=b"", value=entry[2], reason=disposal.reason, queue=entry[0].queue)
             case _:
-                assert_never(way)
+                assert_never(disposal)
 
     def _done(self, event: Done) -> list[Instruction]:
         keys, results = event.keys, event.results
@@ -205,10 +205,10 @@ class FastPath:
         match event.ending:
             case Ending.CANCELLED:
                 del self._running[key]
-                return [self._send_away(key, entry, Drop())]
+                return [self._dispose(key, entry, Drop())]
             case Ending.EXPIRED:
                 del self._running[key]
-                return [self._send_away(key, entry, Drop(outcome="expired"))]
+                return [self._dispose(key, entry, Drop(outcome="expired"))]
             case Ending.RETURNED | Ending.LOST:
                 return [GiveBack(place=place, offsets=[offset]) for place, offset, _ in self.give_up(key)]
             case Ending.FAILED | Ending.DIED | Ending.MISSING:

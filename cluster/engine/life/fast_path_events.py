@@ -45,14 +45,14 @@ class Bury:
     reason: str
 
 
-Way = Drop | Bury  # what to do with a record instead of running it
+Disposal = Drop | Bury  # what to do with a record instead of running it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delivered:
     """Decoded records of one queue, as columns. None of their keys was executed.
 
-    `ways` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` have the few that use them.
+    `disposals` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` have the few that use them.
     """
 
     place: RecordPlace
@@ -60,7 +60,7 @@ class Delivered:
     offsets: Sequence[int]
     values: Sequence[bytes]
     columns: Columns
-    ways: Mapping[int, Way] = field(default_factory=dict)
+    disposals: Mapping[int, Disposal] = field(default_factory=dict)
     expires_ms: Mapping[int, int] = field(default_factory=dict)
     traces: Mapping[int, str] = field(default_factory=dict)
     metadata: Mapping[int, bytes] = field(default_factory=dict)

@@ -13,7 +13,7 @@ from typing import Any
 
 from quorate.cluster.engine.life.claimed_task import Record, Terms
 from quorate.cluster.engine.life.events import Arrived
-from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered, Drop, Event, Undecodable, Way
+from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered, Disposal, Drop, Event, Undecodable
 from quorate.cluster.engine.life.retry_record import answered_of, deaths_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
@@ -89,7 +89,7 @@ class RecordSorter:
         place, events = records.place, list[Event | Arrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
-        ways: dict[int, Way] = {}
+        disposals: dict[int, Disposal] = {}
         rules, unwanted = self._rules(), self._unwanted()
         for raw_key, value, offset in zip(records.keys, records.values, records.offsets, strict=True):
             try:
@@ -97,28 +97,28 @@ class RecordSorter:
             except RecordError as error:
                 events.append(Undecodable(raw_key=raw_key, value=value, reason=str(error), place=place, offset=offset))
                 continue
-            way: Way | None = drop
+            disposal: Disposal | None = drop
             if rules.is_purged(envelope.handler, place.queue.lane, envelope.submitted_ms):
-                way = Drop()
+                disposal = Drop()
             try:
                 terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
             except HandlerError as error:
-                way, terms = way or Bury(reason=str(error)), self._terms.terms_if_any(envelope.handler)
+                disposal, terms = disposal or Bury(reason=str(error)), self._terms.terms_if_any(envelope.handler)
             is_first_run = terms.guarantee is Guarantee.AT_LEAST_ONCE and not envelope.after
             is_first_run = is_first_run and CLAIMED not in envelope.options
             is_suspect = offset < records.suspect_below
             may_skip_claim = is_first_run and not (records.must_claim or is_suspect or key in claims)
-            if key in self._claimed or (way is None and not may_skip_claim):
+            if key in self._claimed or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
                 # A previous owner may have died of a first run, which leaves no claim unless its tenant is limited.
                 is_limited = bool(place.queue.tenant) and envelope.handler in rules.tenants
                 claimed.append(record._replace(deaths=1) if is_first_run and is_suspect and not is_limited else record)
                 continue
-            if way is not None or key in unwanted:
-                ways[key] = way or Drop()
+            if disposal is not None or key in unwanted:
+                disposals[key] = disposal or Drop()
             unclaimed.append((key, offset, value, envelope))
         if unclaimed:
-            events.append(_with_options(records, unclaimed, ways))
+            events.append(_with_options(records, unclaimed, disposals))
         return [*events, Arrived(records=claimed)] if claimed else events
 
 
@@ -128,7 +128,7 @@ def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> De
 
 
 def _with_options(
-    records: RawRecords, rows: Sequence[tuple[int, int, bytes, Envelope]], ways: Mapping[int, Way]
+    records: RawRecords, rows: Sequence[tuple[int, int, bytes, Envelope]], disposals: Mapping[int, Disposal]
 ) -> Delivered:
     keys, offsets, values, envelopes = zip(*rows, strict=True)
     fields = ((one.handler, one.kind, one.arguments, one.submitted_ms) for one in envelopes)
@@ -136,7 +136,7 @@ def _with_options(
     options = [(key, one.options) for key, one in zip(keys, envelopes, strict=True) if one.options]
     return replace(
         plain,
-        ways=ways,
+        disposals=disposals,
         expires_ms={key: found for key, each in options if (found := expiry_of(each))},
         traces={key: trace for key, each in options if (trace := trace_of(each))},
         metadata={key: data for key, each in options if (data := metadata_of(each))},

@@ -56,7 +56,7 @@ class NextAttempt(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdict:
+class RetryDecision:
     """The retry delay and the `rule` under which the failure counts, or `after_s=None` and the `reason` to give up."""
 
     after_s: float | None
@@ -71,15 +71,15 @@ class Retrying:
         self.prefix, self._handlers = prefix, handlers
         self._node, self._random = cut(node, NODE_BYTES_MAX), random
 
-    def judge(self, envelope: Envelope, fault: Fault, error: str) -> Verdict:
+    def judge(self, envelope: Envelope, fault: Fault, error: str) -> RetryDecision:
         """Decide whether a failed task is retried. `error` is the full error text."""
         handler = self._handlers.get(envelope.handler)
         policy = UNKNOWN if handler is None else handler.retry
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if isinstance(decision, Again):
-            return Verdict(after_s=decision.after_s, rule=decision.rule)
+            return RetryDecision(after_s=decision.after_s, rule=decision.rule)
         reason = f"{decision.why}; last error: {error}" if decision.why else error
-        return Verdict(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
+        return RetryDecision(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
 
     def attempts(self, envelope: Envelope, attempt: int, error: str, now_ms: int) -> list[Attempt]:
         """Return the record's bounded history with this attempt added. Only the first line of `error` is kept."""

@@ -43,10 +43,10 @@ class RunRules:
             case _:
                 self._run_unless_poison(task)
 
-    def checked(self, task: ClaimedTask, word: CheckAnswered) -> None:
+    def checked(self, task: ClaimedTask, event: CheckAnswered) -> None:
         """Act on the check's answer to whether an earlier attempt took effect."""
         store, steps = self._store, self._steps
-        match word.answer:
+        match event.answer:
             case Answer.DONE:
                 steps.mark(task, Outcome.DONE)
             case _ if task.session != store.session:
@@ -58,12 +58,12 @@ class RunRules:
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
             case Answer.UNKNOWN if store.now - task.asked_since >= CHECK_FOR_S:
-                steps.doubt(task, word.why or "the check could not determine whether the task took effect")
+                steps.doubt(task, event.why or "the check could not determine whether the task took effect")
             case Answer.UNKNOWN:
                 store.wait(task, State.SETTLING, store.now + check_again_s(task.asked))
                 task.asked += 1
             case _:
-                assert_never(word.answer)
+                assert_never(event.answer)
 
     def succeeded(self, task: ClaimedTask, result: bytes | None) -> None:
         if task.is_claiming:

@@ -63,9 +63,9 @@ from quorate.cluster.engine.life.events import (
     Unwanted,
 )
 from quorate.cluster.engine.life.instructions import Gathered, Instruction
+from quorate.cluster.engine.life.node_events import NodeEvents
 from quorate.cluster.engine.life.run_rules import SUSPECTED, RunRules
 from quorate.cluster.engine.life.steps import Steps
-from quorate.cluster.engine.life.surroundings import Surroundings
 from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
@@ -77,7 +77,7 @@ class Stray(NamedTuple):
 
     key: int
     state: State | None
-    word: str
+    event: str
 
 
 class TaskLife:
@@ -94,7 +94,7 @@ class TaskLife:
         self._steps = Steps(self._store)
         self._rules = RunRules(self._store, self._steps)
         self._batches = Batches(self._store, self._steps)
-        self._surroundings = Surroundings(self._store, self._steps)
+        self._node_events = NodeEvents(self._store, self._steps)
         self.overtaken = 0
         self.stray_count = 0
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
@@ -137,7 +137,7 @@ class TaskLife:
     def history(self, key: int) -> tuple[str, ...]:
         """Return the task's recent events, each with its state at the time. An undisturbed task has none."""
         task = self._store.tasks.get(key)
-        return () if task is None else tuple(f"{state.value}: {word}" for state, word in task.history)
+        return () if task is None else tuple(f"{state.value}: {event}" for state, event in task.history)
 
     def holds(self, key: int) -> tuple[int, int]:
         """Return the attempt and session of the task's current or last claim, or (0, 0) if there is none."""
@@ -179,35 +179,35 @@ class TaskLife:
             case Claimed():
                 self._claimed(event)
             case Succeeded():
-                self._tell(Succeeded, self._batches.succeeded(event.keys, event.results))
+                self._apply(Succeeded, self._batches.succeeded(event.keys, event.results))
             case Executed():
-                self._tell(Executed, self._batches.executed(event.keys, event.answers))
+                self._apply(Executed, self._batches.executed(event.keys, event.answers))
             case Kept():
-                self._tell(Kept, ((key, None) for key in self._batches.kept(event.keys)))
+                self._apply(Kept, ((key, None) for key in self._batches.kept(event.keys)))
             case Endings():
-                self._tell(Endings, ((ended.key, ended) for ended in event.endings))
+                self._apply(Endings, ((ended.key, ended) for ended in event.endings))
             case CheckAnswered():
-                self._tell(CheckAnswered, [(event.key, event)])
+                self._apply(CheckAnswered, [(event.key, event)])
             case FailAnswered():
-                self._tell(FailAnswered, zip(event.keys, event.owns, strict=True))
+                self._apply(FailAnswered, zip(event.keys, event.owns, strict=True))
             case ReleaseAnswered():
-                self._tell(ReleaseAnswered, ((key, None) for key in event.keys))
+                self._apply(ReleaseAnswered, ((key, None) for key in event.keys))
             case DoubtAnswered():
-                self._tell(DoubtAnswered, ((key, key in event.doubted) for key in event.keys))
+                self._apply(DoubtAnswered, ((key, key in event.doubted) for key in event.keys))
             case Tick():
                 self._tick()
             case Adopted():
-                self._surroundings.adopted(event)
+                self._node_events.adopted(event)
             case Revoked():
-                self._surroundings.revoked(event.origin)
+                self._node_events.revoked(event.origin)
             case SessionOpened():
-                self._surroundings.session_opened(event.session)
+                self._node_events.session_opened(event.session)
             case Lease():
-                self._surroundings.lease(is_held=event.is_held)
+                self._node_events.lease(is_held=event.is_held)
             case Stopping():
-                self._surroundings.stopping()
+                self._node_events.stopping()
             case Unwanted():
-                self._surroundings.unwanted(event.keys)
+                self._node_events.unwanted(event.keys)
             case FastPathBusy():
                 self._store.is_fast_path_busy = event.is_busy
             case _:
@@ -216,9 +216,9 @@ class TaskLife:
             self._steps.claim(self._store.tasks[suspect])
         return self._steps.out.instructions(self._store.session)
 
-    def _tell(self, kind: type, words: Iterable[tuple[int, Any]]) -> None:
+    def _apply(self, kind: type, details: Iterable[tuple[int, Any]]) -> None:
         """Apply an event to each of its tasks through the transition table."""
-        for key, word in words:
+        for key, detail in details:
             task = self._store.get(key)
             step = None if task is None else self._transitions.get((task.state, kind))
             if task is None or step is None:
@@ -226,7 +226,7 @@ class TaskLife:
                 self.strays.append(Stray(key, None if task is None else task.state, kind.__name__))
             else:
                 task.history.append((task.state, kind.__name__))
-                step(task, word)
+                step(task, detail)
 
     # -- records and claims
 
@@ -243,12 +243,12 @@ class TaskLife:
 
     def _claimed(self, event: Claimed) -> None:
         own = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
-        self._surroundings.session_opened(max(own, default=0))  # the answer may arrive before `SessionOpened`
+        self._node_events.session_opened(max(own, default=0))  # the answer may arrive before `SessionOpened`
         others = self._batches.claimed(event.keys, event.answers)
-        self._tell(Claimed, ((key, (answer, key in event.doubted)) for key, answer in others))
+        self._apply(Claimed, ((key, (answer, key in event.doubted)) for key, answer in others))
 
-    def _claim_answered(self, task: ClaimedTask, word: tuple[ClaimAnswer, bool]) -> None:
-        (answer, is_doubted), store, steps = word, self._store, self._steps
+    def _claim_answered(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
+        (answer, is_doubted), store, steps = detail, self._store, self._steps
         match answer.kind:
             case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
                 task.attempt, task.session, task.asked = answer.attempt, answer.session, 0
@@ -286,9 +286,9 @@ class TaskLife:
             self._steps.release(task)
             task.is_orphaned = task.state is State.RELEASING
 
-    def _claimed_while_running(self, task: ClaimedTask, word: tuple[ClaimAnswer, bool]) -> None:
+    def _claimed_while_running(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
         """Handle the claim of a run that started without one. It is at-least-once, so it may continue if refused."""
-        (answer, is_doubted), store = word, self._store
+        (answer, is_doubted), store = detail, self._store
         if not task.is_claiming:
             return
         task.is_claiming = False
@@ -354,7 +354,7 @@ class TaskLife:
     def _tick(self) -> None:
         hints = self._store.timers.pop(self._store.now)
         due = [key for at, key in hints if (task := self._store.tasks.get(key)) and task.due == at]
-        self._tell(Tick, ((key, None) for key in due if self.state(key) is State.SETTLING))
+        self._apply(Tick, ((key, None) for key in due if self.state(key) is State.SETTLING))
 
     def _check_is_due(self, task: ClaimedTask, _: None) -> None:
         if task.session == self._store.session:

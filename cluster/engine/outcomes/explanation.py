@@ -71,10 +71,10 @@ class TaskFacts:
 
 def explain(facts: TaskFacts, utc_offset_s: int) -> tuple[WhyView, ...]:
     """Return the explanation, with times shown in the zone that is `utc_offset_s` east of UTC."""
-    return tuple(WhyView(code=code, sentence=sentence) for code, sentence in _Words(facts, utc_offset_s).all())
+    return tuple(WhyView(code=code, sentence=sentence) for code, sentence in _Explainer(facts, utc_offset_s).all())
 
 
-class _Words:
+class _Explainer:
     def __init__(self, facts: TaskFacts, utc_offset_s: int) -> None:
         self._facts, self._zone = facts, timezone(timedelta(seconds=utc_offset_s))
 

@@ -8,20 +8,20 @@ from __future__ import annotations
 
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN, LeaderEpochs
 
-Place = tuple[str, int]  # topic, partition
+PartitionRef = tuple[str, int]  # topic, partition
 
 
 class LogWatch:
     def __init__(self) -> None:
-        self._seen: dict[Place, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
-        self._epochs: dict[Place, LeaderEpochs] = {}
+        self._seen: dict[PartitionRef, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
+        self._epochs: dict[PartitionRef, LeaderEpochs] = {}
 
-    def begin(self, place: Place, offset: int, epoch: int) -> None:
+    def begin(self, place: PartitionRef, offset: int, epoch: int) -> None:
         """Start from the offset and epoch that the previous owner committed."""
         if offset > 0 and epoch >= 0:
             self._seen[place] = epoch, offset
 
-    def is_shorter(self, place: Place, offset: int, epoch: int | None) -> bool:
+    def is_shorter(self, place: PartitionRef, offset: int, epoch: int | None) -> bool:
         """Note the next record that was read. Return true once for each truncation."""
         if epoch is None or epoch < 0:  # the broker does not report epochs
             return False
@@ -34,11 +34,11 @@ class LogWatch:
         self._epochs[place].read(offset, epoch)
         return is_shorter
 
-    def epoch_before(self, place: Place, offset: int) -> int:
+    def epoch_before(self, place: PartitionRef, offset: int) -> int:
         """Return the leader epoch to commit with `offset`."""
         epochs = self._epochs.get(place)
         return UNKNOWN if epochs is None else epochs.before(offset)
 
-    def forget(self, place: Place) -> None:
+    def forget(self, place: PartitionRef) -> None:
         self._seen.pop(place, None)
         self._epochs.pop(place, None)

@@ -16,7 +16,7 @@ from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 from quorate.cluster.kafka.writing.producer import read_place
 
 ASK_S = 2.0
-Place = tuple[str, int]  # topic, partition
+PartitionRef = tuple[str, int]  # topic, partition
 
 _log = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ class ResumedPlaces:
 
     def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
-        self._new: set[Place] = set()
+        self._new: set[PartitionRef] = set()
 
     def assigned(self, parts: Iterable[TopicPartition]) -> None:
         self._new |= {(part.topic, part.partition) for part in parts}
@@ -38,7 +38,7 @@ class ResumedPlaces:
         """Return `messages` without those of partitions that were rewound, for validation or after a failed request."""
         if not self._new:
             return messages
-        firsts: dict[Place, Message] = {}
+        firsts: dict[PartitionRef, Message] = {}
         for message in messages:
             place = read_place(message)[:2]
             if place in self._new:
@@ -48,8 +48,8 @@ class ResumedPlaces:
         again = self._read_again(firsts)
         return [message for message in messages if read_place(message)[:2] not in again]
 
-    def _read_again(self, firsts: dict[Place, Message]) -> set[Place]:
-        again: set[Place] = set()
+    def _read_again(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
+        again: set[PartitionRef] = set()
         try:
             committed = self._consumer.committed([TopicPartition(*place) for place in firsts], timeout=ASK_S)
         except KafkaException as error:

@@ -7,7 +7,7 @@ from confluent_kafka import Consumer, TopicPartition
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
 from quorate.cluster.values.kafka_access import KafkaAccess
 
-Place = tuple[str, int]
+PartitionRef = tuple[str, int]
 
 
 def silent_client(access: KafkaAccess, group: str) -> Consumer:

@@ -17,7 +17,7 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaExcepti
 
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.group_offsets import Place, committed_of, silent_client
+from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_of, silent_client
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.kafka_access import KafkaAccess
 
@@ -36,11 +36,11 @@ class LagReader:
     ) -> None:
         self._topics, self._monitor = topics, monitor
         self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), group))
-        self._places: list[Place] = []
+        self._places: list[PartitionRef] = []
         self._places_until = 0.0
-        self.committed: dict[Place, int] = {}  # this and the next two are as of the last `read`
-        self.ends: dict[Place, int] = {}
-        self.open: dict[Place, int] = {}  # the number of uncommitted records
+        self.committed: dict[PartitionRef, int] = {}  # this and the next two are as of the last `read`
+        self.ends: dict[PartitionRef, int] = {}
+        self.open: dict[PartitionRef, int] = {}  # the number of uncommitted records
 
     def close(self) -> None:
         self._client.close()
@@ -90,18 +90,18 @@ class TopicEnds:
         self._topics = topics
         self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), "unused"))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
-        self._places: list[Place] = []
+        self._places: list[PartitionRef] = []
         self._places_until = 0.0
 
-    def read(self, timeout_s: float = 2.0) -> dict[Place, int]:
+    def read(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
         """Return the end offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_END, timeout_s)
 
-    def begins(self, timeout_s: float = 2.0) -> dict[Place, int]:
+    def begins(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
         """Return the first retained offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_BEGINNING, timeout_s)
 
-    def _read(self, which: int, timeout_s: float) -> dict[Place, int]:
+    def _read(self, which: int, timeout_s: float) -> dict[PartitionRef, int]:
         try:
             with self._client.use(timeout_s) as client:
                 now = time.monotonic()
@@ -116,13 +116,15 @@ class TopicEnds:
             raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
 
 
-def partitions_in(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[Place]:
+def partitions_in(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionRef]:
     """Return the partitions of those topics that exist. Raises `KafkaException`."""
     found = handle.list_topics(timeout=timeout_s).topics
     return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
 
 
-def offsets_at(handle: Consumer, places: Sequence[Place], which: int, timeout_s: float) -> dict[Place, int]:
+def offsets_at(
+    handle: Consumer, places: Sequence[PartitionRef], which: int, timeout_s: float
+) -> dict[PartitionRef, int]:
     """Return the `OFFSET_END` or `OFFSET_BEGINNING` offset of each partition.
 
     The protocol accepts both constants as timestamps. All partitions share one request, because every request waits for
@@ -131,7 +133,7 @@ def offsets_at(handle: Consumer, places: Sequence[Place], which: int, timeout_s:
     if not places:
         return {}
 
-    def ask(left_s: float) -> dict[Place, int]:
+    def ask(left_s: float) -> dict[PartitionRef, int]:
         parts = handle.offsets_for_times([TopicPartition(*place, which) for place in places], timeout=left_s)
         for part in parts:
             if part.error is not None:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 KEPT_S = 600.0
 LOOK_EVERY_S = 30.0
 
-Place = tuple[str, int]  # topic, partition
+PartitionRef = tuple[str, int]  # topic, partition
 
 
 class CompletedRecords:
@@ -20,15 +20,15 @@ class CompletedRecords:
 
     def __init__(self, kept_s: float = KEPT_S) -> None:
         self._kept_s, self._every_s = kept_s, min(LOOK_EVERY_S, kept_s / 2)
-        self._looks: deque[tuple[float, Mapping[Place, int]]] = deque()
-        self._deleted: dict[Place, int] = {}
+        self._looks: deque[tuple[float, Mapping[PartitionRef, int]]] = deque()
+        self._deleted: dict[PartitionRef, int] = {}
 
-    def committed(self, offsets: Mapping[Place, int], now: float) -> dict[Place, int]:
+    def committed(self, offsets: Mapping[PartitionRef, int], now: float) -> dict[PartitionRef, int]:
         """Note the committed `offsets`, and return by partition the offset below which records may now be deleted."""
         if self._looks and now - self._looks[-1][0] < self._every_s:
             return {}
         self._looks.append((now, offsets))
-        old: Mapping[Place, int] = {}
+        old: Mapping[PartitionRef, int] = {}
         while self._looks[0][0] <= now - self._kept_s:
             old = self._looks.popleft()[1]
         # A committed offset goes back after a truncation, and the records above it are then new ones.

@@ -56,9 +56,9 @@ class ClusterLabels:
         declared = self._handlers.get(handler)
         if declared is not None and declared.lane is not None:
             return declared.lane
-        learnt = self._lanes.get((handler, kind))
-        if learnt is not None:
-            return learnt
+        learned = self._lanes.get((handler, kind))
+        if learned is not None:
+            return learned
         return Lane(lane_of(None, is_async=declared is not None and declared.is_async))
 
     def _run(self) -> None:

@@ -36,7 +36,7 @@ ASK_S = 1.0
 TOLD = 4  # the floor is published this many times per retention slack
 BELIEVED = 2  # a floor is trusted if younger than slack / BELIEVED: Kafka still has what expired since
 
-Place = tuple[int, int]  # partition and offset
+RecordPosition = tuple[int, int]  # partition and offset
 Answer = TypeVar("Answer")
 _log = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ class _Floor(NamedTuple):
 
 class _Death(NamedTuple):
     reason: str
-    place: Place
+    place: RecordPosition
     classes: tuple[str, ...]
 
 
@@ -135,7 +135,7 @@ class ResultReader:
             found = self._errors.get(key)
         return None if found is None else (found.reason, found.classes)
 
-    def dead_places(self, keys: Sequence[int]) -> dict[int, Place | None]:
+    def dead_places(self, keys: Sequence[int]) -> dict[int, RecordPosition | None]:
         """Return the position of each of `keys` that is in the dead-letter topic, or None where it was evicted."""
         with self._lock:
             found = {key: self._errors.get(key) for key in keys if self._settled.knows(key)}
@@ -222,14 +222,14 @@ class ResultReader:
                 self._thread.stopping.wait(POLL_S)
         return None
 
-    def _hear_result(self, place: Place, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
+    def _hear_result(self, place: RecordPosition, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
         try:
             key = decode_key(raw_key)
         except RecordError:
             return
         self._view.read(*place, at_ms, key, value, _now_ms())
 
-    def _hear_dead(self, place: Place, raw_key: bytes, value: bytes) -> None:
+    def _hear_dead(self, place: RecordPosition, raw_key: bytes, value: bytes) -> None:
         one = decode_dead(value)
         self._settled.read(raw_key, one)
         if isinstance(one, DeadRecord) and len(raw_key) == 8:  # the reason is kept even after it is settled

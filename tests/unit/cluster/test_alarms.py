@@ -17,7 +17,7 @@ from quorate.cluster.values.views import (
     WaitingView,
 )
 from quorate.cluster.web.alarms import Level, alarms
-from quorate.cluster.web.node_calls import Said
+from quorate.cluster.web.node_calls import NodeResponse
 
 pytestmark = pytest.mark.unit
 
@@ -56,21 +56,21 @@ MACHINE = MachineView(
 )
 
 
-def said(*nodes: NodeView | str) -> list[Said[NodeView]]:
+def said(*nodes: NodeView | str) -> list[NodeResponse[NodeView]]:
     """A text: this node does not answer."""
     return [
-        Said(name=one, peer=one, value=None, why="it is gone")
+        NodeResponse(name=one, peer=one, value=None, why="it is gone")
         if isinstance(one, str)
-        else Said(name=one.name, peer=one.peer, value=one)
+        else NodeResponse(name=one.name, peer=one.peer, value=one)
         for one in nodes
     ]
 
 
-def lanes(*, running: int = 0, waits_s: float = 90, paused: bool = False) -> list[Said[LanesView]]:
+def lanes(*, running: int = 0, waits_s: float = 90, paused: bool = False) -> list[NodeResponse[LanesView]]:
     since_ms = NOW_MS - int(waits_s * 1000)
     lane = LaneView(lane="cpu-long", queued=3, running=running, slots=1, waiting=3, waits_since_ms=since_ms)
     backlog = BacklogView(lane="cpu-long", tasks=3, seconds=1.0, paused=paused)
-    return [Said(name="n1", peer="n1", value=LanesView(node="n1", lanes=(lane,), backlog=(backlog,)))]
+    return [NodeResponse(name="n1", peer="n1", value=LanesView(node="n1", lanes=(lane,), backlog=(backlog,)))]
 
 
 def texts(*given: object) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.local.audit import Verdict, judge
+from quorate.cluster.local.audit import AuditResult, judge
 
 pytestmark = pytest.mark.unit
 
@@ -12,7 +12,7 @@ KEYS = range(1, 101)
 
 
 def test_a_history_without_fault_has_none() -> None:
-    assert judge(submitted=KEYS, executed=KEYS, effects=KEYS) == Verdict(
+    assert judge(submitted=KEYS, executed=KEYS, effects=KEYS) == AuditResult(
         submitted=100, executed=100, lost=0, effects=100, doubled_effects=0, missing_effects=0
     )
 

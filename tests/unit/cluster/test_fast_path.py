@@ -12,6 +12,7 @@ from quorate.cluster.engine.life.fast_path_events import (
     Bury,
     Complete,
     Delivered,
+    Disposal,
     Done,
     Drop,
     Ending,
@@ -25,7 +26,6 @@ from quorate.cluster.engine.life.fast_path_events import (
     StoreDead,
     StoreResults,
     Undecodable,
-    Way,
 )
 from quorate.cluster.values.envelope import Columns, Envelope, encode_envelope
 from quorate.cluster.values.queues import QueueId
@@ -36,14 +36,14 @@ pytestmark = pytest.mark.unit
 
 PLACE = RecordPlace(QueueId("h", "k", priority="high"), "t.tasks", 0, 1)
 VALUE = encode_envelope(Envelope(handler="h", kind="k", arguments=b"a", submitted_ms=5))
-NO_WAYS: Mapping[int, Way] = {}
+NO_WAYS: Mapping[int, Disposal] = {}
 
 
 def delivered(
     keys: Sequence[int],
     first_offset: int = 0,
     *,
-    ways: Mapping[int, Way] = NO_WAYS,
+    disposals: Mapping[int, Disposal] = NO_WAYS,
     place: RecordPlace = PLACE,
     value: bytes = VALUE,
 ) -> Delivered:
@@ -54,7 +54,7 @@ def delivered(
         offsets=range(first_offset, first_offset + count),
         values=[value] * count,
         columns=Columns(["h"] * count, ["k"] * count, [b"a"] * count, [5] * count),
-        ways=ways,
+        disposals=disposals,
     )
 
 
@@ -130,7 +130,7 @@ def test_two_records_of_one_key_in_one_batch_run_once() -> None:
 def test_what_can_never_run_is_stored_dead_before_it_is_marked() -> None:
     flow = FastPath()
     dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", queue=PLACE.queue)
-    assert flow.handle(delivered([7], ways={7: Bury(reason="no check")})) == [dead]
+    assert flow.handle(delivered([7], disposals={7: Bury(reason="no check")})) == [dead]
     assert flow.handle(Stored(keys=[7])) == [Mark(keys=[7], outcome="dead")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
     assert len(flow) == 0
@@ -157,7 +157,7 @@ def test_the_keys_of_an_origin_include_those_that_wait_for_their_mark() -> None:
 
 def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
     flow = FastPath()
-    flow.handle(delivered([1, 2, 3, 4], ways={4: Drop()}))
+    flow.handle(delivered([1, 2, 3, 4], disposals={4: Drop()}))
     flow.handle(Done(keys=[2]))
     flow.handle(Done(keys=[3], results=[b"r"]))
     assert [flow.is_becoming_final(key) for key in (1, 2, 3, 4, 5)] == [False, True, True, True, False]
@@ -192,7 +192,7 @@ def test_a_record_that_is_no_task_goes_to_dead_and_its_offset_completes_with_it(
 
 def test_a_purged_record_is_marked_cancelled_before_it_completes() -> None:
     flow = FastPath()
-    assert flow.handle(delivered([7], ways={7: Drop()})) == [Mark(keys=[7], outcome="cancelled")]
+    assert flow.handle(delivered([7], disposals={7: Drop()})) == [Mark(keys=[7], outcome="cancelled")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import Arrived
-from quorate.cluster.engine.life.fast_path_events import Bury, Delivered, Drop, Event, Undecodable, Way
+from quorate.cluster.engine.life.fast_path_events import Bury, Delivered, Disposal, Drop, Event, Undecodable
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
@@ -61,9 +61,9 @@ class World:
         assert isinstance(event, Delivered)
         return event
 
-    def ways(self, *handlers: str, submitted_ms: int = 5) -> Mapping[int, Way]:
+    def disposals(self, *handlers: str, submitted_ms: int = 5) -> Mapping[int, Disposal]:
         """Deliver one task of each handler, with keys from 1."""
-        return self.deliver(*((key, task(each, submitted_ms)) for key, each in enumerate(handlers, 1))).ways
+        return self.deliver(*((key, task(each, submitted_ms)) for key, each in enumerate(handlers, 1))).disposals
 
 
 def task(handler: str, submitted_ms: int = 5) -> bytes:
@@ -78,7 +78,7 @@ def world() -> World:
 def test_plain_records_are_one_event_and_nothing_is_said_of_them(world: World) -> None:
     event = world.deliver((7, task("h")), (8, task("g")))
     assert (list(event.keys), list(event.columns.handlers)) == ([7, 8], ["h", "g"])
-    assert event.ways == {}
+    assert event.disposals == {}
 
 
 @pytest.mark.parametrize(
@@ -106,13 +106,13 @@ def test_a_record_of_the_first_version_is_delivered_with_the_others(world: World
 
 def test_what_was_submitted_before_a_purge_is_dropped_and_later_ones_run(world: World) -> None:
     world.rules = OperatorRules(purged_handlers={"h": 5})
-    assert world.ways("h", "g", submitted_ms=5) == {1: Drop()}
-    assert world.ways("h", "g", submitted_ms=6) == {}
+    assert world.disposals("h", "g", submitted_ms=5) == {1: Drop()}
+    assert world.disposals("h", "g", submitted_ms=6) == {}
 
 
 def test_a_purged_lane_drops_whatever_handler(world: World) -> None:
     world.rules = OperatorRules(purged_lanes={"cpu-short": 5})
-    assert world.ways("h", "g") == {1: Drop(), 2: Drop()}
+    assert world.disposals("h", "g") == {1: Drop(), 2: Drop()}
 
 
 def declare(world: World, name: str, guarantee: Guarantee | None, *, check: bool = False) -> None:
@@ -144,7 +144,7 @@ def test_discarded_tasks_are_marked_with_the_outcome_whatever_their_guarantee(wo
     declare(world, "h", Guarantee.AT_MOST_ONCE)
     [event] = world.sorter.discard(RawRecords(PLACE, [encode_key(7)], [task("h")], [0]), "expired")
     assert isinstance(event, Delivered)
-    assert event.ways == {7: Drop(outcome="expired")}
+    assert event.disposals == {7: Drop(outcome="expired")}
 
 
 def test_a_record_of_a_claimed_key_is_claimed_even_when_it_is_purged(world: World) -> None:
@@ -199,7 +199,7 @@ def test_a_batch_stays_in_columns_despite_an_old_purge_or_the_cancellation_of_an
     usual = world.events(*records)
     world.rules, world.unwanted = OperatorRules(purged_handlers={"h": 5}, purged_lanes={"cpu-short": 5}), {9}
     assert world.events(*records) == usual
-    assert world.deliver((6, task("h", 5)), *records).ways == {6: Drop()}
+    assert world.deliver((6, task("h", 5)), *records).disposals == {6: Drop()}
 
 
 def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(world: World) -> None:
@@ -209,14 +209,14 @@ def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(
     values = [encode_envelope(Envelope(handler=name, arguments=b"", options=asked)) for name in ("h", "g")]
     (record,) = world.sort((1, values[0]))[1]
     assert record.terms.guarantee is Guarantee.EXACTLY_ONCE
-    way = world.deliver((2, values[1])).ways[2]
-    assert isinstance(way, Bury)
-    assert "needs a check" in way.reason
+    disposal = world.deliver((2, values[1])).disposals[2]
+    assert isinstance(disposal, Bury)
+    assert "needs a check" in disposal.reason
 
 
 def test_an_unwanted_task_is_dropped_unless_its_claim_has_to_say_what_became_of_it(world: World) -> None:
     world.unwanted = {7, 8}
-    assert world.deliver((7, task("h")), (9, task("h"))).ways == {7: Drop()}
+    assert world.deliver((7, task("h")), (9, task("h"))).disposals == {7: Drop()}
     declare(world, "once", Guarantee.EXACTLY_ONCE, check=True)
     short, claimed = world.sort((7, task("h")), (8, task("once")), (9, task("h")))
     assert (short, [record.task.key for record in claimed]) == ([7, 9], [8])
@@ -227,5 +227,5 @@ def test_an_unwanted_task_is_dropped_also_beside_one_that_is_claimed(world: Worl
     again = encode_envelope(Envelope(handler="h", arguments=b"", after=4))
     short, claimed = world.events((7, again), (8, task("h")))
     assert isinstance(short, Delivered)
-    assert short.ways == {8: Drop()}
+    assert short.disposals == {8: Drop()}
     assert isinstance(claimed, Arrived)

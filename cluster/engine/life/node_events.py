@@ -11,7 +11,7 @@ from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.cluster.values.records import Source
 
 
-class Surroundings:
+class NodeEvents:
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
