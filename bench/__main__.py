@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from bench.charts import draw
+from bench.plots.charts import draw
 
 BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "noop": 600,

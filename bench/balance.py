@@ -21,16 +21,16 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
 
-from bench.backlog import disk_and_broker
-from bench.callers import percentile
+from bench.harness.backlog import disk_and_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import running_cluster
 from bench.latency import Values, first_starts, started_waits
-from bench.measurement import bench_options, figure, tell
-from bench.open_loop import open_loop
 from bench.peers.environments import PeerMissing, Redis, environment, redis_server
 from bench.peers.python_peers import PEERS, ROOT, running_worker
-from bench.running_cluster import running_cluster
 
-HANDLERS = ("bench.balance_handlers",)
+HANDLERS = ("bench.handlers.balance_handlers",)
 CELERY = "bench.peers.celery_balance"
 UNEQUAL_WORKERS = (1, 1, 8)
 VOTERS = 3  # the task log then has six partitions, whatever the number of nodes

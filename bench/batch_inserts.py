@@ -16,10 +16,10 @@ from pathlib import Path
 
 import psycopg
 
-from bench.backlog import disk_and_broker
-from bench.batch_insert_handlers import DSN_VARIABLE, TABLE
-from bench.measurement import bench_options, figure, tell
-from bench.running_cluster import running_cluster
+from bench.handlers.batch_insert_handlers import DSN_VARIABLE, TABLE
+from bench.harness.backlog import disk_and_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.running_cluster import running_cluster
 from quorate.cluster.local.free_ports import free_ports
 from tests.integration.checks.postgres_server import PostgresMissing, PostgresServer, binaries
 
@@ -47,7 +47,9 @@ def insert(handler: str, rows: int, directory: Path, kafka: str, dsn: str) -> tu
     environment = {DSN_VARIABLE: dsn, "QUORATE_MAX_BACKLOG_S": "1000000"}
     with (
         psycopg.connect(dsn, autocommit=True) as database,
-        running_cluster(directory, ["bench.batch_insert_handlers"], kafka, nodes=1, environment=environment) as running,
+        running_cluster(
+            directory, ["bench.handlers.batch_insert_handlers"], kafka, nodes=1, environment=environment
+        ) as running,
     ):
         database.execute("DROP TABLE IF EXISTS readings")
         database.execute(TABLE)

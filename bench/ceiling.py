@@ -27,12 +27,12 @@ import msgpack
 from confluent_kafka import Consumer
 from pyroaring import BitMap64
 
-from bench.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics, task_record
-from bench.measurement import bench_options, figure, tell
+from bench.harness.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics, task_record
+from bench.harness.measurement import bench_options, figure, tell
 from quorate.cluster.kafka.consuming.consumers import PROPERTIES
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.executor import decode_arguments
 
 FETCH_RECORDS = 500

@@ -21,11 +21,11 @@ from pathlib import Path
 
 import psutil
 
-from bench.backlog import HANDLER, disk_and_broker
-from bench.drain import HANDLERS, with_children
-from bench.measurement import bench_options, figure, tell
-from bench.open_loop import open_loop
-from bench.running_cluster import Running, running_cluster
+from bench.harness.backlog import HANDLER, disk_and_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import Running, running_cluster
+from bench.workloads.drain import HANDLERS, with_children
 
 RATES = (200, 1_000)
 THREADS = 16

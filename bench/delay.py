@@ -18,11 +18,11 @@ from typing import Any
 
 import psutil
 
-from bench.backlog import disk_and_broker
-from bench.callers import percentile
-from bench.measurement import bench_options, figure, tell
-from bench.moments import read_moments
-from bench.running_cluster import FLOOD_HANDLERS, Running, running_cluster
+from bench.harness.backlog import disk_and_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.moments import read_moments
+from bench.harness.running_cluster import FLOOD_HANDLERS, Running, running_cluster
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.values.task import Submitted, TaskState

@@ -16,13 +16,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from bench import failover_tasks
-from bench.failover_tasks import Failover
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import NodeGroup, disk_directory
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import NodeGroup, disk_directory
+from bench.workloads import failover_tasks
+from bench.workloads.failover_tasks import Failover
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 
-OWN = "bench.ledger_node"
+OWN = "bench.harness.ledger_node"
 SNAPSHOT_EVERY_S = 60.0  # the default
 SETTLE_S = 0.5  # time spent probing before the kill, so that the ledger is busy
 ANSWER_WITHIN_S = 20.0

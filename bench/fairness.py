@@ -19,18 +19,18 @@ from typing import Any
 
 import psutil
 
-from bench.backlog import disk_and_broker, fill, task_record
-from bench.callers import percentile
+from bench.handlers.work import FAIRNESS_TASK_S as TASK_S
+from bench.harness.backlog import disk_and_broker, fill, task_record
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import Running, running_cluster
 from bench.latency import THREADS, Values, started_waits
-from bench.measurement import bench_options, figure, tell
-from bench.open_loop import open_loop
-from bench.running_cluster import Running, running_cluster
-from bench.work import FAIRNESS_TASK_S as TASK_S
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.refusals import tenant_digest
 
-HANDLERS = ("bench.fairness_handlers",)
+HANDLERS = ("bench.handlers.fairness_handlers",)
 NODES, SLOTS_PER_NODE = 3, 64
 FULL_SPEED_PER_S = NODES * SLOTS_PER_NODE / TASK_S
 PROBES_PER_S = 40

@@ -4,7 +4,7 @@ Usage: `python -m bench.guarantees [--json] [--quick]`
 
 Each round has three parts, all on three nodes. A backlog of no-op tasks is run once with each guarantee. Tasks of both
 guarantees are submitted alternately to an idle cluster, so that their latencies differ only by the claim. Finally, a
-node that holds 1,000 claims is killed (`bench.takeover`): a follower, and in a full run also the leader.
+node that holds 1,000 claims is killed (`bench.workloads.takeover`): a follower, and in a full run also the leader.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.backlog import bench_broker
-from bench.callers import percentile
-from bench.drain import Queue, drain
+from bench.harness.backlog import bench_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import running_cluster
 from bench.latency import started_waits
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
-from bench.open_loop import open_loop
-from bench.running_cluster import running_cluster
-from bench.takeover import CLAIMS, HANDLERS, take_over
+from bench.workloads.drain import Queue, drain
+from bench.workloads.takeover import CLAIMS, HANDLERS, take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.kafka_jars import BrokerError
 
@@ -58,7 +58,11 @@ def measure_rates(plan: Plan, kafka: str, directory: Path, values: Values) -> No
     rates = {}
     for name, handler in (("at_least_once", "noop"), ("exactly_once", "noop_once")):
         queue = Queue(
-            nodes=NODES, workers=1, tasks=plan.tasks, modules=("bench.noop_handlers", *HANDLERS), handler=handler
+            nodes=NODES,
+            workers=1,
+            tasks=plan.tasks,
+            modules=("bench.handlers.noop_handlers", *HANDLERS),
+            handler=handler,
         )
         drained = drain(kafka, directory / name, queue)
         rates[name] = drained.tasks_per_s

@@ -13,15 +13,15 @@ import random
 import time
 import uuid
 
-from bench.backlog import bench_broker
-from bench.measurement import bench_options, figure, tell
+from bench.harness.backlog import bench_broker
+from bench.harness.measurement import bench_options, figure, tell
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.outcomes.history import TaskHistory
-from quorate.cluster.values.envelope import Envelope, encode_envelope
-from quorate.cluster.values.history_block import EndedRun, RunState, encode_block
-from quorate.cluster.values.topics import history_topic
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_block
+from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import TaskFilter
 
 KAFKA_BYTES = 70  # overhead of a batch with one record

@@ -12,8 +12,8 @@ import shutil
 import time
 from pathlib import Path
 
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
@@ -30,7 +30,7 @@ def megabytes(folder: Path) -> float:
 
 def measure(directory: Path, tasks: int) -> tuple[float, float]:
     """Return the broker's disk use in MB after all tasks have run, and again after the idle period."""
-    cluster = LocalCluster(directory / "cluster", 1, ("bench.noop_handlers",))
+    cluster = LocalCluster(directory / "cluster", 1, ("bench.handlers.noop_handlers",))
     [node] = cluster.up()["nodes"]
     try:
         with Client(node["api"], timeout_s=TIMEOUT_S) as client:

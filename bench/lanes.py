@@ -16,15 +16,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench import flood_charts
-from bench.backlog import disk_and_broker
-from bench.callers import percentile
-from bench.flood import Flood, read_flood, throughput_kept
-from bench.measurement import bench_options, figure, tell
-from bench.moments import Event, read_moments
-from bench.open_loop import open_loop
-from bench.running_cluster import FLOOD_HANDLERS, running_cluster
-from bench.work import LONG_S
+from bench.handlers.work import LONG_S
+from bench.harness.backlog import disk_and_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.moments import Event, read_moments
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.plots import flood_charts
+from bench.workloads.flood import Flood, read_flood, throughput_kept
 from quorate.cluster.client.client import Client
 
 LONG_TASKS = 200

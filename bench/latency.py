@@ -4,7 +4,7 @@ Usage: `python -m bench.latency [--json] [--quick]`
 
 An otherwise idle cluster receives 200 and 1,000 tasks per second, submitted one by one in an open loop. Each task
 carries its submit time, which is compared with its start time on the same clock. Each round also measures Kafka alone
-under the same load (`bench.bare_kafka`).
+under the same load (`bench.workloads.bare_kafka`).
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.backlog import disk_and_broker
-from bench.bare_kafka import round_trips_s
-from bench.callers import percentile
-from bench.measurement import bench_options, figure, tell
-from bench.moments import read_moments
-from bench.open_loop import open_loop
-from bench.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.harness.backlog import disk_and_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.moments import read_moments
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.workloads.bare_kafka import round_trips_s
 from quorate.cluster.client.client import Client
 
 RATES = (200, 1_000)

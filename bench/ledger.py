@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.big_ledger import DENSE_KEYS, SCATTERED_KEYS, big_ledger, put_on_disk
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import NodeGroup, disk_directory
+from bench.harness.big_ledger import DENSE_KEYS, SCATTERED_KEYS, big_ledger, put_on_disk
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import NodeGroup, disk_directory
 from bench.peers import etcd
 
-OWN, STOCK = "bench.ledger_node", "bench.peers.stock_pysyncobj"
+OWN, STOCK = "bench.harness.ledger_node", "bench.peers.stock_pysyncobj"
 SNAPSHOT_NEVER_S = 3600.0
 THREADS = 64
 MARKS_WINDOW = 8  # calls in flight, each with 4,096 keys

@@ -17,17 +17,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.alone import alone
-from bench.backlog import bench_broker
 from bench.ceiling import ceiling_tasks_per_s
-from bench.drain import Drained, Queue, drain
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
+from bench.harness.backlog import bench_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
 from bench.peers.python_peers import PEERS, noop_tasks_per_s
+from bench.workloads.alone import alone
+from bench.workloads.drain import Drained, Queue, drain
 from quorate.executor import Lane, Source
 
 WORKERS = 2
-NOOP = Source(name="noop", parts=("bench.noop_handlers",))
+NOOP = Source(name="noop", parts=("bench.handlers.noop_handlers",))
 POOL_TASKS = 4_000
 WARM_TASKS = 2_000
 

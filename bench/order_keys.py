@@ -17,11 +17,11 @@ from pathlib import Path
 
 import psutil
 
-from bench.backlog import HANDLER, bench_broker
-from bench.drain import HANDLERS
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
-from bench.running_cluster import Running, running_cluster
+from bench.harness.backlog import HANDLER, bench_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
+from bench.harness.running_cluster import Running, running_cluster
+from bench.workloads.drain import HANDLERS
 from quorate import Client, new_task
 from quorate.cluster.client.submit_errors import accepted
 

@@ -16,11 +16,11 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from bench.backlog import disk_and_broker
-from bench.callers import percentile
+from bench.harness.backlog import disk_and_broker
+from bench.harness.callers import percentile
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.latency import first_starts
-from bench.measurement import bench_options, figure, tell
-from bench.running_cluster import FLOOD_HANDLERS, running_cluster
 from quorate.cluster.outbox.database import connector
 from quorate.outbox import Outbox
 

@@ -19,11 +19,11 @@ from collections.abc import Iterator
 
 import psutil
 
-from bench.backlog import disk_and_broker
 from bench.cost import Spent, thread_names
-from bench.drain import HANDLERS, fill_lane
-from bench.measurement import bench_options, figure, tell
-from bench.running_cluster import Running, running_cluster
+from bench.harness.backlog import disk_and_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.running_cluster import Running, running_cluster
+from bench.workloads.drain import HANDLERS, fill_lane
 
 FIRST_PAGE = "/live?parts=summary,cluster,history"
 OF_THE_PAGE = ("web", "asyncio", "page")

@@ -17,11 +17,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.backlog import disk_and_broker
+from bench.harness.backlog import disk_and_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.open_loop import Sent, open_loop
+from bench.harness.running_cluster import FLOOD_HANDLERS, Running, running_cluster
 from bench.latency import THREADS, first_starts, load
-from bench.measurement import bench_options, figure, tell
-from bench.open_loop import Sent, open_loop
-from bench.running_cluster import FLOOD_HANDLERS, Running, running_cluster
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 

@@ -16,17 +16,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.backlog import bench_broker
-from bench.guarantee_handlers import read_left
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
-from bench.running_cluster import running_cluster
+from bench.handlers.guarantee_handlers import read_left
+from bench.harness.backlog import bench_broker
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
+from bench.harness.running_cluster import running_cluster
 from quorate.cluster.local.audit import AuditResult, judge
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskState
 
-MODULES = ("bench.guarantee_handlers",)
+MODULES = ("bench.handlers.guarantee_handlers",)
 NODES = 3
 TASKS = 2_000
 WARM_TASKS = 600

@@ -18,16 +18,16 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from bench.alone import Alone, alone
-from bench.callers import percentile
-from bench.compilers import CompilerMissing, compiled_c, compiled_java
 from bench.cost import Spent
-from bench.drain import with_children
-from bench.measurement import bench_options, figure, tell
-from bench.remote import grpc_worker, http_service
+from bench.harness.callers import percentile
+from bench.harness.compilers import CompilerMissing, compiled_c, compiled_java
+from bench.harness.measurement import bench_options, figure, tell
+from bench.workloads.alone import Alone, alone
+from bench.workloads.drain import with_children
+from bench.workloads.remote import grpc_worker, http_service
 from quorate.executor import Form, Lane, Source
 
-HERE = Path(__file__).parent
+HANDLERS = Path(__file__).with_name("handlers")
 WORKERS = 1  # plus the reserved worker, which gives two slots in processes
 WARM_TASKS = 30_000  # lets the JVM compile its hot code
 SHOWN_US = 0.3
@@ -35,16 +35,16 @@ SHOWN_US = 0.3
 
 @cache
 def _java() -> Source:
-    return compiled_java(HERE / "Noop.java")
+    return compiled_java(HANDLERS / "Noop.java")
 
 
 @cache
 def _c() -> Source:
-    return compiled_c(HERE / "noop.c")
+    return compiled_c(HANDLERS / "noop.c")
 
 
 def _python(form: Form, module: str = "noop_handlers") -> Source:
-    return Source(name=str(form), parts=(f"bench.{module}",), form=form)
+    return Source(name=str(form), parts=(f"bench.handlers.{module}",), form=form)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,13 +18,13 @@ from typing import Any
 import psutil
 from confluent_kafka.admin import AdminClient
 
-from bench.backlog import HANDLER, disk_and_broker
-from bench.big_ledger import big_ledger, put_on_disk
 from bench.cost import THREADS, Spent, cost_of_task, show_threads
-from bench.drain import HANDLERS, with_children
-from bench.measurement import bench_options, figure, tell
-from bench.open_loop import open_loop
-from bench.running_cluster import Running, running_cluster
+from bench.harness.backlog import HANDLER, disk_and_broker
+from bench.harness.big_ledger import big_ledger, put_on_disk
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.open_loop import open_loop
+from bench.harness.running_cluster import Running, running_cluster
+from bench.workloads.drain import HANDLERS, with_children
 
 RATE = 200
 WARM_S = 3.0

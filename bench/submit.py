@@ -22,11 +22,11 @@ from pathlib import Path
 
 import psutil
 
-from bench.backlog import HANDLER, bench_broker, fresh_prefix
-from bench.drain import HANDLERS, LANE, processor_s, with_children
-from bench.measurement import bench_options, figure, tell
-from bench.node_group import disk_directory
-from bench.running_cluster import Running, running_cluster
+from bench.harness.backlog import HANDLER, bench_broker, fresh_prefix
+from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.node_group import disk_directory
+from bench.harness.running_cluster import Running, running_cluster
+from bench.workloads.drain import HANDLERS, LANE, processor_s, with_children
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports

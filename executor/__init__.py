@@ -7,6 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.executor.capacity.admission import Capacity
 from quorate.executor.context import Context
+from quorate.executor.encoding.payload import (
+    PAYLOAD_BYTES_MAX,
+    decode_arguments,
+    decode_value,
+    encode_arguments,
+    encode_value,
+)
 from quorate.executor.engine.source_versions import SourceState, SourceStatistics
 from quorate.executor.errors import (
     ExecutorError,
@@ -32,7 +39,6 @@ from quorate.executor.handlers.hooks import on_failure, on_worker_start, on_work
 from quorate.executor.handlers.registry import handler
 from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
 from quorate.executor.languages.find_java import find_java
-from quorate.executor.payload import PAYLOAD_BYTES_MAX, decode_arguments, decode_value, encode_arguments, encode_value
 from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
 from quorate.executor.submission import TaskFuture
 from quorate.executor.task import (

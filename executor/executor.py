@@ -15,7 +15,6 @@ from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from quorate.executor import gauges
 from quorate.executor.capacity.admission import Capacity
 from quorate.executor.engine.callbacks import Callbacks
 from quorate.executor.engine.intake import CheckRequests, Intake
@@ -27,6 +26,7 @@ from quorate.executor.handlers.source import Source, of_modules
 from quorate.executor.owner_thread import OwnerThread
 from quorate.executor.submission import SubmittedFunction, TaskFuture
 from quorate.executor.submitted_runs import SubmittedRuns
+from quorate.executor.system import gauges
 from quorate.executor.task import (
     ExecutorStatistics,
     HandlerRuns,

@@ -24,7 +24,6 @@ from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.errors import FrameError
-from quorate.executor.gauges import Gauges
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee, check_name
 from quorate.executor.handlers.source import Source
@@ -36,6 +35,7 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.supervisor import RunnerSupervisor
 from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.system.gauges import Gauges
 from quorate.executor.task import Limits, LogForm, Status, Task
 
 log = logging.getLogger(__name__)

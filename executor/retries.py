@@ -25,8 +25,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from quorate.executor.encoding.fields import from_fields, to_fields
 from quorate.executor.errors import HandlerError, TaskDied, TaskTimedOut, TimeLimitExceeded
-from quorate.executor.fields import from_fields, to_fields
 from quorate.executor.task import Fault, Outcome, Status
 
 ATTEMPTS_MAX = 1_000_000

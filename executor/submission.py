@@ -14,10 +14,10 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from typing import Any
 
+from quorate.executor.encoding.payload import decode_value
 from quorate.executor.errors import ExecutorStopped, HandlerError, PayloadError, TaskDied, TaskFailed, TaskTimedOut
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
-from quorate.executor.payload import decode_value
 from quorate.executor.task import Outcome, Status
 
 SCRIPT_MODULE = "__quorate_main__"  # module name under which a worker process runs the caller's main script

@@ -8,12 +8,12 @@ from concurrent.futures import wait
 from functools import partial
 from typing import Any
 
+from quorate.executor.encoding.payload import encode_arguments
 from quorate.executor.engine.intake import Intake
 from quorate.executor.errors import ExecutorError, ExecutorStopped
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
-from quorate.executor.payload import encode_arguments
 from quorate.executor.retries import is_shared
 from quorate.executor.submission import SubmittedFunction, TaskFuture, locate
 from quorate.executor.task import Outcome, Status, Task

@@ -27,10 +27,10 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from quorate.executor.context import Context
+from quorate.executor.encoding.payload import decode_value, encode_arguments, encode_value
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
-from quorate.executor.payload import decode_value, encode_arguments, encode_value
 from quorate.executor.task import Answer, CheckResult, Progress, Sample
 from quorate.executor.worker_process.call_here import call_here
 from quorate.executor.worker_process.calls import HandlerCall, InvalidCall, require_finished

@@ -7,6 +7,7 @@ Submodules have the same names as in Celery, for example `from quorate.celery.sc
 from quorate.cluster.celery import states
 from quorate.cluster.celery.alias import install_alias
 from quorate.cluster.celery.app import Celery
+from quorate.cluster.celery.beat.schedules import crontab
 from quorate.cluster.celery.canvas import Signature, chain, chord, chunks, group
 from quorate.cluster.celery.differences import CeleryDifference
 from quorate.cluster.celery.exceptions import (
@@ -18,11 +19,10 @@ from quorate.cluster.celery.exceptions import (
     TaskRevokedError,
     TimeoutError,
 )
-from quorate.cluster.celery.logs import get_task_logger
+from quorate.cluster.celery.loading.submodules import add_submodules
 from quorate.cluster.celery.results import AsyncResult
-from quorate.cluster.celery.schedules import crontab
+from quorate.cluster.celery.running.logs import get_task_logger
 from quorate.cluster.celery.shared import current_app, current_task, shared_task, signature, uuid
-from quorate.cluster.celery.submodules import add_submodules
 from quorate.cluster.celery.task import Task
 
 __all__ = [

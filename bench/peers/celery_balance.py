@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 import sys
 
+from bench.handlers.work import occupy
 from bench.peers.celery_acks_late import app
-from bench.work import occupy
 
 app.conf.update(worker_prefetch_multiplier=1)
 task = app.task(occupy, name="occupy")

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from bench.node_group import LOOK_EVERY_S
+from bench.harness.node_group import LOOK_EVERY_S
 from bench.peers.grpc_calls import Calls
 from quorate.cluster.local.free_ports import free_ports
 

@@ -11,7 +11,7 @@ import socket
 import time
 from collections.abc import Iterator
 
-from bench.callers import Answered
+from bench.harness.callers import Answered
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0x0, 0x1, 0x4, 0x6, 0x7, 0x8
@@ -64,7 +64,7 @@ class Calls:
         self._failed = 0
 
     def run(self, *, callers: int, seconds: float) -> Answered:
-        """Run a closed loop like `bench.callers.closed_loop`: each response triggers the next call."""
+        """Run a closed loop like `bench.harness.callers.closed_loop`: each response triggers the next call."""
         began = time.perf_counter()
         until = began + seconds
         for _ in range(callers):

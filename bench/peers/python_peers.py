@@ -18,7 +18,7 @@ from pathlib import Path
 
 import psutil
 
-from bench.node_group import disk_directory
+from bench.harness.node_group import disk_directory
 from bench.peers.counting import runs
 from bench.peers.environments import PeerMissing, Redis, environment
 

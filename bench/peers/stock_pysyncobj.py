@@ -1,4 +1,4 @@
-"""One node of unmodified pysyncobj, driven by `bench/node_group.py` with the same load as Quorate's nodes.
+"""One node of unmodified pysyncobj, driven by `bench/harness/node_group.py` with the same load as Quorate's nodes.
 
 A replicated method stands in for `claim`. The journal is a file, but the library never flushes it. Batching is turned
 off, because by default entries are sent once per period and a caller waits for a tenth of a second.
@@ -15,7 +15,7 @@ from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, replicated
 
-from bench.callers import closed_loop
+from bench.harness.callers import closed_loop
 
 CALL_TIMEOUT_S = 10.0
 READY_WITHIN_S = 60.0

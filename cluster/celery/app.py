@@ -17,21 +17,24 @@ from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
-from quorate.cluster.celery import alias, discovery, django_beat, django_site, results, worker_signals
+from quorate.cluster.celery import alias, results
+from quorate.cluster.celery.beat import django_beat
+from quorate.cluster.celery.beat.schedules import Entry, entry_of, prefix_of, schedule_of
+from quorate.cluster.celery.beat.time_zone import zone_of
 from quorate.cluster.celery.canvas import Signature, is_batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.control import Control
 from quorate.cluster.celery.current import applications, find_app, make_current
-from quorate.cluster.celery.declaration import declare, initialize, task_class, task_name
 from quorate.cluster.celery.differences import tell
-from quorate.cluster.celery.dispatch import ApplicationSignal
-from quorate.cluster.celery.schedules import Entry, entry_of, prefix_of, schedule_of
-from quorate.cluster.celery.serialization import StoredCall, dump_call
+from quorate.cluster.celery.loading import discovery, django_site
+from quorate.cluster.celery.loading.declaration import declare, initialize, task_class, task_name
+from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
+from quorate.cluster.celery.publishing.submit_options import unused_options
+from quorate.cluster.celery.publishing.submits import NamedTask, submit, uses_json
 from quorate.cluster.celery.settings import OF_HANDLERS, Settings
-from quorate.cluster.celery.submit_options import unused_options
-from quorate.cluster.celery.submits import NamedTask, submit, uses_json
+from quorate.cluster.celery.signaling import worker_signals
+from quorate.cluster.celery.signaling.dispatch import ApplicationSignal
 from quorate.cluster.celery.task import Task as BaseTask
-from quorate.cluster.celery.time_zone import zone_of
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 from quorate.executor.handlers.hooks import on_modules_loaded, on_worker_start, on_worker_stop

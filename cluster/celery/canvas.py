@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NoReturn, Protocol, TypeVar
 
+from quorate.cluster.celery.publishing.submit_options import NEXT
+from quorate.cluster.celery.publishing.submits import Application, NamedTask, submit_all
 from quorate.cluster.celery.results import AsyncResult, wait_for_all
-from quorate.cluster.celery.submit_options import NEXT
-from quorate.cluster.celery.submits import Application, NamedTask, submit_all
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 

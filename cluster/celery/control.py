@@ -8,12 +8,12 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from quorate.cluster.celery.call_metadata import CallMetadata
-from quorate.cluster.celery.publish_signals import routing_key
+from quorate.cluster.celery.publishing.call_metadata import CallMetadata
+from quorate.cluster.celery.publishing.serialization import StoredCall, load_call
+from quorate.cluster.celery.publishing.submits import Application
+from quorate.cluster.celery.publishing.task_ids import id_of
 from quorate.cluster.celery.results import AsyncResult
-from quorate.cluster.celery.serialization import StoredCall, load_call
-from quorate.cluster.celery.submits import Application
-from quorate.cluster.celery.task_ids import id_of
+from quorate.cluster.celery.signaling.publish_signals import routing_key
 from quorate.executor import PayloadError, decode_arguments
 
 if TYPE_CHECKING:

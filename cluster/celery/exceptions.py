@@ -12,7 +12,7 @@ from quorate.cluster.values.errors import Refused, ResultGone, SettingsError, Un
 from quorate.executor import RetryLater, TaskDied, TimeLimitExceeded
 
 if TYPE_CHECKING:
-    from quorate.cluster.celery.serialization import StoredCall
+    from quorate.cluster.celery.publishing.serialization import StoredCall
 
 ImproperlyConfigured = SettingsError
 NotRegistered = Refused

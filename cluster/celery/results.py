@@ -7,14 +7,15 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.celery import signals, states
+from quorate.cluster.celery import states
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.current import current_connection, find_task
 from quorate.cluster.celery.exceptions import EncodeError, TaskRevokedError
-from quorate.cluster.celery.request import Request
-from quorate.cluster.celery.serialization import StoredResult, load_result
-from quorate.cluster.celery.stored_errors import is_expired_retry, raised_by, without_note
-from quorate.cluster.celery.task_ids import TaskId, key_of, known_key
+from quorate.cluster.celery.publishing.serialization import StoredResult, load_result
+from quorate.cluster.celery.publishing.task_ids import TaskId, key_of, known_key
+from quorate.cluster.celery.running.request import Request
+from quorate.cluster.celery.running.stored_errors import is_expired_retry, raised_by, without_note
+from quorate.cluster.celery.signaling import signals
 from quorate.cluster.values.errors import ResultGone, TaskDead
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.task_ids import uuid_of

@@ -10,9 +10,9 @@ from typing import Any
 from quorate.cluster.celery.app import Celery
 from quorate.cluster.celery.canvas import Signature
 from quorate.cluster.celery.current import find_app, share
-from quorate.cluster.celery.request import running_task
-from quorate.cluster.celery.submits import new_salt
-from quorate.cluster.celery.task_ids import id_of
+from quorate.cluster.celery.publishing.submits import new_salt
+from quorate.cluster.celery.publishing.task_ids import id_of
+from quorate.cluster.celery.running.request import running_task
 from quorate.executor.handlers.declared_functions import note_function
 
 

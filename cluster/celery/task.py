@@ -11,17 +11,18 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
-from quorate.cluster.celery import results, states, task_run
+from quorate.cluster.celery import results, states
 from quorate.cluster.celery.canvas import Signature, batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.differences import tell
-from quorate.cluster.celery.django_site import on_commit
 from quorate.cluster.celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
-from quorate.cluster.celery.request import AskedRetry, Request, parent_request, request_of, running
-from quorate.cluster.celery.retry_rules import Asked, is_over, retry_arguments, wait_s
-from quorate.cluster.celery.serialization import StoredCall, dump_call, load_call
-from quorate.cluster.celery.submit_options import unused_options
-from quorate.cluster.celery.submits import Application, new_task, submit, uses_json
+from quorate.cluster.celery.loading.django_site import on_commit
+from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
+from quorate.cluster.celery.publishing.submit_options import unused_options
+from quorate.cluster.celery.publishing.submits import Application, new_task, submit, uses_json
+from quorate.cluster.celery.running import task_run
+from quorate.cluster.celery.running.request import AskedRetry, Request, parent_request, request_of, running
+from quorate.cluster.celery.running.retry_rules import Asked, is_over, retry_arguments, wait_s
 from quorate.cluster.client.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.cluster.chaos.load.workload import HANDLERS
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import no_handler
 from quorate.cluster.values.settings import NodeSettings, read_settings

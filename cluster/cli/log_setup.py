@@ -7,8 +7,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.executor.log_lines import lines_of
 from quorate.executor.task import LogForm
+from quorate.executor.text.log_lines import lines_of
 
 LogOption = Annotated[
     LogForm, typer.Option("--log", envvar="QUORATE_LOG", help="Log format: text, or json for one object per line.")

@@ -19,7 +19,7 @@ from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.call_parts import KEYS_BLOCK
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.cluster_file import api_addresses
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, SettingsError, Unavailable, WaitTimeout
 from quorate.cluster.values.task_ids import parse_key
 

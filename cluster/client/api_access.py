@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate.cluster.client.transport import transports
-from quorate.cluster.values.addresses import parse_addresses
+from quorate.cluster.values.configuration.addresses import parse_addresses
+from quorate.cluster.values.configuration.own_node import OwnNode
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.own_node import OwnNode
 
 if TYPE_CHECKING:
     from quorate.executor.remote_workers.access import Access

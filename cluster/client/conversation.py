@@ -31,8 +31,8 @@ from quorate.cluster.values.errors import (
 )
 from quorate.cluster.values.refusals import behind_failure
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
+from quorate.executor.encoding.payload import lost_value
 from quorate.executor.errors import ValueLost
-from quorate.executor.payload import lost_value
 
 ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
 WAIT_SLICE_S = 5.0  # as in the server

@@ -16,7 +16,7 @@ from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_run
 from quorate.cluster.rpc.mirror import read
 from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, TaskDead, WaitTimeout, WasCancelled
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
-from quorate.executor.payload import lost_value
+from quorate.executor.encoding.payload import lost_value
 
 LOOK_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 LOOK_MIN_S, LOOK_MAX_S = 0.02, 0.5  # bounds of the poll interval

@@ -9,11 +9,11 @@ import json
 from typing import Any
 
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask
 from quorate.cluster.values.timing import read_moment
-from quorate.executor.payload import DEPTH_MAX
+from quorate.executor.encoding.payload import DEPTH_MAX
 
 TEXTS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, str))
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))

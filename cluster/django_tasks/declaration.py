@@ -13,7 +13,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules
 
-from quorate.cluster.celery.django_site import set_up
+from quorate.cluster.celery.loading.django_site import set_up
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.task_run import TaskRun
 from quorate.executor import Context, HandlerError, Retry, TaskDied, handler

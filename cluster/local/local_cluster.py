@@ -34,8 +34,8 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.node_command import HOST, node_command
 from quorate.cluster.local.process_ends import await_ends, children_of, send
 from quorate.cluster.local.source_watch import has_modules
+from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, SettingsError, Unavailable
-from quorate.cluster.values.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.settings import RESULT_TTL_S
 from quorate.executor import Guarantee
 from quorate.executor.errors import needs_linux

@@ -19,7 +19,7 @@ from quorate.cluster.node.topics.ownership_check import why_refused
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
-from quorate.executor.control_groups import ControlGroups
+from quorate.executor.system.control_groups import ControlGroups
 
 SHARED = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
 ASK_S = 8.0

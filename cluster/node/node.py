@@ -26,8 +26,8 @@ from quorate.cluster.node.outcomes.task_reports import TaskReports
 from quorate.cluster.node.parts import Core, Parts
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
+from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import all_groups, history_topic, keyed_topics
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee, Outcome
 from quorate.executor.errors import needs_linux

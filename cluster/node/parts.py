@@ -66,8 +66,8 @@ from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicsOwner
 from quorate.cluster.node.views import NodeViews
+from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import dead_topic, results_topic
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee
 

@@ -18,7 +18,7 @@ from quorate.cluster.node.views import BROKEN
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import Executor, ExecutorError, Guarantee
-from quorate.executor.loopback import is_loopback
+from quorate.executor.system.loopback import is_loopback
 
 START_ERRORS = (SettingsError, ExecutorError)
 

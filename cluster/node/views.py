@@ -17,10 +17,10 @@ from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.cluster.node.machine import look_around
 from quorate.cluster.node.members.drain import Drain
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.owner_record import LedgerLoss
-from quorate.cluster.values.queues import IndexSummary
+from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.values.log.queues import IndexSummary
+from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
     BacklogView,
     LabelView,

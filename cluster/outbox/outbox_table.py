@@ -19,12 +19,12 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from quorate.cluster.values.envelope import sound_trace
 from quorate.cluster.values.errors import Refused, SettingsError
+from quorate.cluster.values.formats.envelope import sound_trace
+from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.refusals import BEHIND_FAILURE, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
-from quorate.cluster.values.topics import PRIORITIES
 
 TABLE = "quorate_outbox"
 FORMAT = 1  # the row format; increase it if an older relay would misread new rows

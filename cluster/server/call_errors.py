@@ -9,7 +9,7 @@ from typing import Any, NoReturn, Protocol, TypeVar
 import grpc
 
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.addresses import parse_addresses
+from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
 from quorate.consensus import ConsensusError, InvalidArgument
 

@@ -1,4 +1,4 @@
-"""Authentication and authorization of API calls, with the roles in `values/api_roles.py` (shell)."""
+"""Authentication and authorization of API calls, with the roles in `values/configuration/api_roles.py` (shell)."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from typing import Any
 import grpc
 
 from quorate.cluster.server.renewed_context import RenewedContext
-from quorate.cluster.values.api_roles import Caller, Role, caller_of, needed_role, read_callers
+from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of, needed_role, read_callers
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 from quorate.executor.errors import ExecutorError
-from quorate.executor.loopback import is_loopback
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
-from quorate.executor.text_files import UnreadableFile, read_text_file
+from quorate.executor.system.loopback import is_loopback
+from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 SCHEME = "Bearer "
 OWN = "/quorate.v1.Quorate/"

@@ -10,8 +10,8 @@ import secrets
 from dataclasses import replace
 
 from quorate.cluster.server.guard import Guard
-from quorate.cluster.values.api_roles import Caller, Role
-from quorate.cluster.values.own_node import OwnNode
+from quorate.cluster.values.configuration.api_roles import Caller, Role
+from quorate.cluster.values.configuration.own_node import OwnNode
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 

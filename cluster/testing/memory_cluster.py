@@ -18,9 +18,9 @@ from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules
 from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks
-from quorate.cluster.values.envelope import decode_envelope
-from quorate.cluster.values.history_block import encode_block
-from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.history_block import encode_block
+from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.refusals import behind_failure
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import (

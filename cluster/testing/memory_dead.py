@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
 from quorate.cluster.testing.memory_tasks import MemoryTasks
-from quorate.cluster.values.dead_record import Settlement, Verb, encode_settlement
-from quorate.cluster.values.envelope import encode_envelope, encode_key
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
+from quorate.cluster.values.formats.envelope import encode_envelope, encode_key
+from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import SingleLedger
 

@@ -15,7 +15,7 @@ from quorate.cluster.engine.outcomes.unfinished_pages import (
     state_until_due,
 )
 from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks, StoredTask
-from quorate.cluster.values.envelope import Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import QueuesView, QueueView, RunNowView, UnfinishedPage
 from quorate.executor import Handler

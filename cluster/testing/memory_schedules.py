@@ -16,7 +16,7 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import CommandRefused, SingleLedger
-from quorate.executor.payload import CallShape
+from quorate.executor.encoding.payload import CallShape
 
 AT_ONCE = 500  # schedules per iteration
 

@@ -24,13 +24,13 @@ from quorate.cluster.engine.members.call_check import refuse_call
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.testing.delivery import Delivery, ToKeep
-from quorate.cluster.values.delayed_record import decode_delayed
-from quorate.cluster.values.envelope import decode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError, Refused
+from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.guarantees import guarantee_options
-from quorate.cluster.values.history_block import EndedRun, RunState
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 from quorate.cluster.values.refusals import (
     encode_new_task,
     refuse_key,
@@ -44,10 +44,10 @@ from quorate.cluster.values.timing import times_of
 from quorate.consensus import Outcome, SingleLedger, operations
 from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
+from quorate.executor.encoding.payload import CallShape, call_shape
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.handlers.batch import size_after
 from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.payload import CallShape, call_shape
 
 NODE = "memory"
 NOTHING = encode_value(None)

@@ -7,8 +7,8 @@ the handler.
 
 from __future__ import annotations
 
-from quorate.cluster.values.envelope import GUARANTEE
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import GUARANTEE
 from quorate.executor import Guarantee, Handler, HandlerError
 
 

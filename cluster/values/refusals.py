@@ -6,7 +6,8 @@ from collections.abc import Collection, Mapping
 from difflib import get_close_matches
 from hashlib import blake2b
 
-from quorate.cluster.values.envelope import (
+from quorate.cluster.values.errors import RecordError, Refused
+from quorate.cluster.values.formats.envelope import (
     EXPIRES,
     KEY_MAX,
     METADATA,
@@ -19,11 +20,10 @@ from quorate.cluster.values.envelope import (
     encode_task,
     sound_trace,
 )
-from quorate.cluster.values.errors import RecordError, Refused
+from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
-from quorate.cluster.values.topics import PRIORITIES
-from quorate.executor.payload import PAYLOAD_BYTES_MAX
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 
 UNIQUE_CHARACTERS_MAX = 1000  # the ledger allows 1024, including a prefix
 ORDER_KEY_CHARACTERS_MAX = 1000

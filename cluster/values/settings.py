@@ -12,14 +12,14 @@ from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.values.addresses import bound_address
+from quorate.cluster.values.configuration.addresses import bound_address
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_table
 from quorate.cluster.values.definition import about
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.kafka_properties import kafka_access, properties_of_table
 from quorate.executor import Guarantee
 from quorate.executor.task import LogForm
-from quorate.executor.text_files import UnreadableFile, read_text_file
+from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 RESULT_TTL_S = 86_400.0  # results that are not fetched within a day rarely are later
 YEAR_S = 366 * 86_400.0

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 from zoneinfo import ZoneInfo, available_timezones
 
-from quorate.cluster.values.delay_tiers import DUE_MAX_S, due_ms
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.log.delay_tiers import DUE_MAX_S, due_ms
 from quorate.cluster.values.task import NewTask
 
 DAY_S = 86_400.0

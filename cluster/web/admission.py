@@ -9,7 +9,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 
 from quorate.cluster.node.node import Node
-from quorate.cluster.values.api_roles import Role
+from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.web.page_access import PageAccess, Refusal, Visitor
 
 BODY_S = 30.0

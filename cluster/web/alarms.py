@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 
 from quorate.cluster.engine.members.diagnosis import diagnose
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView
 from quorate.cluster.web.node_calls import NodeResponse
 

@@ -27,7 +27,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from quorate.cluster.node.node import Node
-from quorate.cluster.values.api_roles import Role
+from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.web.acts import ACTS, Told, subject_of

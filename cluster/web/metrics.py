@@ -23,7 +23,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from quorate.cluster.node.answers import NodeAnswers
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
 from quorate.executor.histogram import EDGES_S
 

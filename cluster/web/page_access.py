@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from starlette.requests import cookie_parser
 
-from quorate.cluster.values.api_roles import Caller, Role, caller_of
+from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of
 
 COOKIE = "quorate_token"
 SCHEME = "bearer"

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import (
     BacklogView,
     HandlerRunsView,

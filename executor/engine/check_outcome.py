@@ -6,10 +6,10 @@ dropped, because database drivers often put passwords in them.
 
 from __future__ import annotations
 
+from quorate.executor.encoding.payload import decode_value
 from quorate.executor.errors import PayloadError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.payload import decode_value
 from quorate.executor.task import Answer, CheckResult, Outcome, Status
 
 

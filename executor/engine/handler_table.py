@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.handlers.source import Source
-from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.submission import SubmittedFunction
 from quorate.executor.task import Status, Task
 

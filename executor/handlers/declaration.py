@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field, replace
 
+from quorate.executor.encoding.fields import LOCAL, from_fields, to_fields
 from quorate.executor.errors import HandlerError
-from quorate.executor.fields import LOCAL, from_fields, to_fields
 from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.guarantee import (
     CHECK_OF,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from quorate.executor.payload import Encoded
+from quorate.executor.encoding.payload import Encoded
 
 
 class ForeignTask(Protocol):

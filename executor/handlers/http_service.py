@@ -41,12 +41,12 @@ from uuid import UUID
 
 from quorate.executor.checks.identity import public_identity
 from quorate.executor.context import Context
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.errors import HandlerError, HandlerLoadError, RetryLater
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.http_connection import Connections, NoHttpAnswer
 from quorate.executor.handlers.registry import RegisteredHandler
-from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.retries import AFTER_MAX_S, Retry
 
 TIMEOUT_S = 60.0

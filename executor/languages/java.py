@@ -17,13 +17,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from quorate.executor.encoding.payload import Encoded, decode_value
 from quorate.executor.errors import HandlerError, HandlerLoadError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.foreign import ForeignCalls, ForeignError, ForeignFunction, ForeignTask
 from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.languages.declared_options import read_options
 from quorate.executor.languages.find_java import find_java, jvm_library
-from quorate.executor.payload import Encoded, decode_value
 
 API_JAR = Path(__file__).parent / "quorate.jar"
 HEAP = "-Xmx256m"  # per JVM, unless the options set -Xmx

@@ -12,12 +12,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from quorate.executor.encoding.payload import Encoded, decode_value, encode_value
 from quorate.executor.errors import HandlerError, HandlerLoadError, PayloadError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.foreign import ForeignCalls, ForeignError, ForeignFunction, ForeignTask
 from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.languages.declared_options import read_options
-from quorate.executor.payload import Encoded, decode_value, encode_value
 from quorate.executor.task import Answer
 
 HEADER = Path(__file__).parent / "quorate.h"

@@ -16,7 +16,7 @@ import grpc
 from quorate.executor.errors import ExecutorError
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
 from quorate.executor.remote_workers.tls_diagnosis import context_of, tls_trouble
-from quorate.executor.text_files import UnreadableFile, read_text_file
+from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
 TOKEN_CHARS_MIN = 16

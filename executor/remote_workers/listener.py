@@ -16,7 +16,6 @@ from typing import NoReturn
 import grpc
 
 from quorate.executor.errors import ExecutorError, HandlerError
-from quorate.executor.loopback import is_loopback
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers import workers_pb2_grpc
 from quorate.executor.remote_workers.access import Access
@@ -24,6 +23,7 @@ from quorate.executor.remote_workers.keepalive import SERVER_KEEPALIVE
 from quorate.executor.remote_workers.remote_workers import OwnerThreadPortal
 from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.remote_workers.worker_stream import WorkerStream
+from quorate.executor.system.loopback import is_loopback
 
 WORKERS_MAX = 200  # streams per node, with two threads each
 HELLO_S = 10.0

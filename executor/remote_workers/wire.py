@@ -9,6 +9,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence, Set
 
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX, encode_lost, encode_value
+from quorate.executor.encoding.time_zones import join_zones, split_zones
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.declaration import NAME_CHARS_MAX, Handler, parse_lane
 from quorate.executor.handlers.guarantee import (
@@ -20,12 +22,10 @@ from quorate.executor.handlers.guarantee import (
     parse_guarantee,
 )
 from quorate.executor.ipc.frames import Message
-from quorate.executor.payload import PAYLOAD_BYTES_MAX, encode_lost, encode_value
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.retries import Retry
 from quorate.executor.runners.messages import ResultRow
 from quorate.executor.task import Outcome, Status, Task
-from quorate.executor.time_zones import join_zones, split_zones
 
 PROTOCOL = 1
 # Enough for several results of the maximum size. Workers split their messages well below this limit.

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from quorate.executor.encoding.time_zones import join_zones
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers.wire import PROTOCOL, end_message, handler_terms
 from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
 from quorate.executor.task import Outcome, Progress, Task
-from quorate.executor.time_zones import join_zones
 
 BEAT_EVERY_S = 1.0
 ENDS_MAX = 1_000  # results per message

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from math import isfinite
 from typing import Any
 
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.errors import FrameError, HandlerError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.ipc.frames import PROTOCOL, Message
-from quorate.executor.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.task import Sample, Status
 
 ResultRow = Sequence[Any]  # number, status, result, error, traceback, sample, output, fault

@@ -18,11 +18,11 @@ from quorate.executor.handlers.source import Source
 from quorate.executor.ipc.frames import Message
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import fork_request
-from quorate.executor.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.runners.channel import Channel
 from quorate.executor.runners.fork_server_client import Forked, ForkServerClient
 from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.verdicts import LEASE_OUTLIVED, KillReason, verdicts_on
+from quorate.executor.system.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.task import Form, LogForm, Status, Task
 
 LONG_NICE = 10

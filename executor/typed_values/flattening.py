@@ -15,8 +15,8 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from quorate.executor.encoding.plain_values import DEPTH_MAX, nearest_value
 from quorate.executor.errors import PayloadError
-from quorate.executor.plain_values import DEPTH_MAX, nearest_value
 
 
 def is_model_class(kind: object) -> bool:

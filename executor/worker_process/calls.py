@@ -13,16 +13,16 @@ from types import TracebackType
 from typing import Any
 
 from quorate.executor.context import Context
+from quorate.executor.encoding.payload import decode_arguments, decode_call, encode_arguments, encode_lost, encode_value
+from quorate.executor.encoding.time_zones import split_zones
 from quorate.executor.errors import HandlerError, PayloadError, RetryLater, TaskCancelled, TimeLimitExceeded
 from quorate.executor.handlers.call import Call
 from quorate.executor.handlers.foreign import ForeignError
 from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.handlers.parameter_types import ParameterTypes
 from quorate.executor.handlers.registry import RegisteredHandler
-from quorate.executor.payload import decode_arguments, decode_call, encode_arguments, encode_lost, encode_value
 from quorate.executor.retries import MISFIT, class_names
 from quorate.executor.task import Fault, Status
-from quorate.executor.time_zones import split_zones
 from quorate.executor.worker_process.check_call import check_as_handler
 from quorate.executor.worker_process.django_connections import closing_connections
 from quorate.executor.worker_process.lazy_results import running_to_end, unfinished_work

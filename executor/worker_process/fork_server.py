@@ -35,7 +35,7 @@ from quorate.executor.errors import FrameError
 from quorate.executor.ipc.descriptors import receive, send
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import WorkerSpec, read_request
-from quorate.executor.linux_calls import ProcessEnds
+from quorate.executor.system.linux_calls import ProcessEnds
 from quorate.executor.worker_process.main import main as run_worker
 from quorate.executor.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 

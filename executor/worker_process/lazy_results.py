@@ -18,7 +18,7 @@ from functools import partial
 from itertools import starmap
 from typing import Any
 
-from quorate.executor.payload import DEPTH_MAX, PAYLOAD_BYTES_MAX
+from quorate.executor.encoding.payload import DEPTH_MAX, PAYLOAD_BYTES_MAX
 
 # Not every iterator: reading a returned database cursor or file could fail a task whose work is complete.
 _LAZY_ITERATORS = (Generator, map, filter, starmap)

@@ -16,10 +16,10 @@ from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer, whole_topics_consumer
 from quorate.cluster.local.audit import judge
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.log.topics import dead_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import dead_topic, tasks_topic
 from quorate.cluster.values.views import NodeView
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(180)]

@@ -17,8 +17,8 @@ from quorate import Client, QuorateError
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.values.legacy_topics import PARKED_SUFFIX
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
+from quorate.cluster.values.log.topics import tasks_topic
 from tests.chaos.versioned_node import VersionedNode, unpack_release
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import Decision, operations
 from quorate.consensus.operations import Operation
 from tests.claims.node import LEASE_S, MARGIN_S, Life

@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable, Mapping
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import Adopted, Arrived, Event
 from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import ClaimKind, Outcome
 from quorate.consensus.ledger.claim import judge
 from quorate.consensus.ledger.machine import LedgerMachine

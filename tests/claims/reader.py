@@ -17,8 +17,8 @@ from quorate.cluster.engine.life.retry_record import NODE_DEATHS
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
-from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 from quorate.consensus import ClaimState
 from quorate.executor import CheckTerms, Guarantee, Handler, Task
 from tests.claims.kafka import Stored

@@ -52,8 +52,8 @@ from quorate.cluster.engine.life.instructions import (
 from quorate.cluster.engine.life.isolation import EXCLUSIVE_S
 from quorate.cluster.engine.life.run_rules import SUSPECTED
 from quorate.cluster.engine.life.task_life import Stray, TaskLife
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace, Source
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
 from tests.claims.judges import Deliveries

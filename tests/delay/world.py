@@ -23,11 +23,11 @@ from quorate.cluster.engine.delay.delay_flow import (
     TierRecord,
 )
 from quorate.cluster.engine.delay.due_heap import DueHeap
-from quorate.cluster.values.delay_tiers import TIERS_S, tier_s
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.delay_tiers import TIERS_S, tier_s
+from quorate.cluster.values.log.queues import QueueId
 
 LANE, DEAD = "lane", "dead"
 QUEUE = QueueId("handler")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from quorate.cluster.values.log_events import Progress
+from quorate.cluster.values.log.log_events import Progress
 from quorate.consensus import ClaimState, Outcome
 from tests.dispatch.scenario import GARBAGE, LIMITED, ONCE, POISON, PURGED, TENANT_LIMIT
 

@@ -14,16 +14,25 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from quorate.cluster.engine.life.retry_record import to_be_claimed
-from quorate.cluster.values.checkpoint import Pointer, encode_checkpoint, find_checkpoint
-from quorate.cluster.values.delayed_record import decode_delayed
-from quorate.cluster.values.envelope import decode_envelope, decode_key
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_events import Closed, Fetched, Leaving, LogPartition, Opened, Progress, Reread, Scanned
-from quorate.cluster.values.log_record import RecordGroup, decode_logged, group_records, header_of, queue_of
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace, Source
-from quorate.cluster.values.topics import DEFAULT_LANE, dead_topic, tasks_topic
+from quorate.cluster.values.formats.checkpoint import Pointer, encode_checkpoint, find_checkpoint
+from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
+from quorate.cluster.values.formats.log_record import RecordGroup, decode_logged, group_records, header_of, queue_of
+from quorate.cluster.values.log.log_events import (
+    Closed,
+    Fetched,
+    Leaving,
+    LogPartition,
+    Opened,
+    Progress,
+    Reread,
+    Scanned,
+)
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, tasks_topic
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node

@@ -16,8 +16,8 @@ from quorate.cluster.engine.dispatch.task_queues import TaskQueues
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.tables.key_list import KeyList
 from quorate.cluster.engine.tables.task_order import confirm
-from quorate.cluster.values.checkpoint import Checkpoint
-from quorate.cluster.values.records import RawRecords
+from quorate.cluster.values.formats.checkpoint import Checkpoint
+from quorate.cluster.values.log.records import RawRecords
 from tests.dispatch import scenario
 from tests.dispatch.scenario import Scenario
 

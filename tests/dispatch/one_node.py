@@ -13,10 +13,10 @@ from quorate.cluster.engine.dispatch.task_queues import TaskQueues
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.renames import Rename
 from quorate.cluster.engine.tables.task_order import OrderTable
-from quorate.cluster.values.envelope import EXPIRES, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.log_events import Fetched, LogPartition, Opened, Reread, Scanned
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import EXPIRES, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.log_events import Fetched, LogPartition, Opened, Reread, Scanned
+from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine

@@ -17,9 +17,9 @@ from unittest.mock import patch
 from quorate.cluster.engine.dispatch import index, partition, sweep
 from quorate.cluster.engine.tables import order_upkeep, task_order
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.values.envelope import ORDER, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import ORDER, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.changes import Changes
 from tests.dispatch.invariants import Invariants, Violation
 from tests.dispatch.kafka import TOPIC, Kafka

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from quorate.cluster.engine.life.ledger_calls import CallKind
-from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ClaimKind
 
 Place = tuple[str, int, int]  # topic, partition, offset

@@ -18,11 +18,11 @@ from quorate.cluster.engine.dispatch.loan_messages import decode_message
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, KEY_MAX, decode_runs
 from quorate.cluster.rpc.submit_frames import Frame, FrameReader
-from quorate.cluster.values import checkpoint, envelope, log_record
-from quorate.cluster.values.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.delayed_record import decode_delayed
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.owner_record import owner_of
+from quorate.cluster.values.formats import checkpoint, envelope, log_record
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
 from tests.property.damage import SEEDED, spliced, wrong_fields
 

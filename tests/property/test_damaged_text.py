@@ -11,12 +11,12 @@ from hypothesis import given
 
 from quorate.cluster.client.json_tasks import parse_json, task_from_json
 from quorate.cluster.engine.outcomes.history_search import parse_cursor
-from quorate.cluster.values.addresses import bound_address, parse_addresses
-from quorate.cluster.values.api_roles import read_callers
-from quorate.cluster.values.checkpoint import parse_pointer
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.addresses import bound_address, parse_addresses
+from quorate.cluster.values.configuration.api_roles import read_callers
+from quorate.cluster.values.configuration.durations import parse_duration
+from quorate.cluster.values.configuration.kafka_properties import kafka_access, overlaid, read_properties_file
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.cluster.values.kafka_properties import kafka_access, overlaid, read_properties_file
+from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.settings import read_settings
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.handlers.http_service import seconds_of

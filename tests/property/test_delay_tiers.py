@@ -8,9 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from quorate.cluster.values.delay_tiers import EARLY_MAX_S, NEAR_S, TIERS_S, due_ms, leaves_ms, tier_s
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.delay_tiers import EARLY_MAX_S, NEAR_S, TIERS_S, due_ms, leaves_ms, tier_s
 from tests.delay.world import NEAR, Node, World, run_until_all_have_come, tier_topic
 
 pytestmark = pytest.mark.unit

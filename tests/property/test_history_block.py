@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.history_block import (
+from quorate.cluster.values.formats.history_block import (
     BLOCK_BYTES_MAX,
     HEAD,
     EndedRun,

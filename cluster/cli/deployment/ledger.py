@@ -12,8 +12,8 @@ import typer
 
 from quorate.cluster.cli.outcome import JsonOption, YesOption, moment, one_sentence, seconds
 from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.consensus.errors import ConsensusError
 
 if TYPE_CHECKING:

@@ -24,10 +24,10 @@ from quorate.cluster.cli.monitoring.doctor import say
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, ending, one_sentence
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
-from quorate.cluster.values.environment import without_effect
+from quorate.cluster.values.configuration.environment import without_effect
+from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
+from quorate.cluster.values.configuration.own_node import OwnNode
 from quorate.cluster.values.errors import QuorateError, SettingsError
-from quorate.cluster.values.kafka_properties import overlaid, properties_of_environment
-from quorate.cluster.values.own_node import OwnNode
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.cluster.watched_thread import hear_of_broken_threads
 from quorate.executor.task import LogForm
@@ -237,7 +237,7 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
     from quorate.cluster.web.page_access import PageAccess
     from quorate.cluster.web.web_server import WebServer
     from quorate.consensus import TlsFiles
-    from quorate.executor.loopback import is_loopback
+    from quorate.executor.system.loopback import is_loopback
 
     is_local = is_loopback(settings.probes)
     if not guard.callers and (settings.web_proxy_host or not is_local):

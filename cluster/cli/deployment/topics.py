@@ -12,8 +12,8 @@ from rich.table import Table
 
 from quorate.cluster.cli.outcome import JsonOption, one_sentence
 from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.definition import help_of
-from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.settings import NodeSettings
 
 

@@ -10,7 +10,7 @@ from quorate.cluster.cli.failures.dead import arguments
 from quorate.cluster.cli.outcome import JsonOption, KeyArgument, moment, seconds
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.history_block import RunState
+from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
 
 WORDS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}

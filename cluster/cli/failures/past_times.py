@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from datetime import datetime
 
-from quorate.cluster.values.durations import duration_with_units
+from quorate.cluster.values.configuration.durations import duration_with_units
 from quorate.cluster.values.errors import Refused
 
 

@@ -16,7 +16,7 @@ from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, key_argument, moment, seconds
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.history_block import RunState
+from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter
 
 NO_HISTORY = "this cluster keeps no history: its nodes run with --history-mb 0"

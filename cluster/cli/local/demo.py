@@ -31,11 +31,11 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.audit import AuditResult, judge
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, Unavailable
-from quorate.cluster.values.kafka_properties import ENVIRONMENT
+from quorate.cluster.values.log.topics import all_topics, owner_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import all_topics, owner_topic, tasks_topic
-from quorate.executor.printable import printable
+from quorate.executor.text.printable import printable
 
 PREFIX = "quorate"
 HANDLERS = ("quorate.cluster.local.demo_handlers",)

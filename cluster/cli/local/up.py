@@ -18,8 +18,8 @@ from quorate.cluster.local.cluster_file import is_running, read_state
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.source_watch import SourceWatch
+from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import QuorateError
-from quorate.cluster.values.kafka_properties import kafka_access, properties_of_environment
 from quorate.executor import Guarantee
 
 KAFKA_S = 8.0

@@ -24,7 +24,7 @@ from quorate.cluster.client.submit_errors import error_of
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import behind_failure
 from quorate.cluster.values.task import NewTask, Submitted
-from quorate.executor.text_files import UnreadableFile, decode_text, read_file
+from quorate.executor.text.text_files import UnreadableFile, decode_text, read_file
 
 BATCH_TASKS = 500  # about 0.1 s per batch: frequent progress updates, but few Raft round trips
 NOT_NOW = ("unavailable", "resource-exhausted")

@@ -14,7 +14,7 @@ from quorate.cluster.cli.known_handlers import warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, moment
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import ChangeView, LimitsView
 

@@ -23,12 +23,12 @@ from typing import NamedTuple
 
 from quorate.cluster.engine.delay.due_heap import DueHeap
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
-from quorate.cluster.values.delay_tiers import NEAR_S, leaves_ms, tier_s
-from quorate.cluster.values.delayed_record import Delayed, decode_delayed, replacement_of
-from quorate.cluster.values.envelope import decode_key
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
+from quorate.cluster.values.formats.envelope import decode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.delay_tiers import NEAR_S, leaves_ms, tier_s
+from quorate.cluster.values.log.queues import QueueId
 
 TOGETHER_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
 MOVES_MAX = 10_000  # records sent and not acknowledged

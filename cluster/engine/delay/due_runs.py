@@ -11,8 +11,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from quorate.cluster.engine.delay.delay_flow import MovingRecord, TierPartition
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace, Source
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace, Source
 
 SHARED_S = 5.0
 GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the place

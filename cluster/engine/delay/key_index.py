@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from pyroaring import BitMap64
 
-from quorate.cluster.values.records import PartitionId, Span
+from quorate.cluster.values.log.records import PartitionId, Span
 
 CHUNK_RECORDS = 2_000  # a lookup reads a whole chunk, which takes a few milliseconds
 NEAR_RECORDS = 20_000  # reading through a gap of this size is faster than seeking past it

@@ -21,8 +21,8 @@ from quorate.cluster.engine.dispatch.loan_messages import (
     Settle,
     encode_message,
 )
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace, Source
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace, Source
 
 ASK_S = 0.5  # worker slots are reserved for an unanswered request for this long
 ASKS_PER_PEER_MAX = 4

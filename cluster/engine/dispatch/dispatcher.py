@@ -18,8 +18,8 @@ from heapq import heapify, heappop, heappush, heapreplace
 from itertools import count
 
 from quorate.cluster.engine.dispatch.instructions import Slots
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.topics import QUEUES
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import QUEUES
 
 LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
 LOWER_SHARE = 1 / 8

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 
 from quorate.cluster.engine.dispatch.instructions import Ledger
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import Claim, ClaimState
 
 POLL_S = 0.05

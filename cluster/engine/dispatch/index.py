@@ -16,10 +16,10 @@ from pyroaring import BitMap64
 from quorate.cluster.engine.dispatch.instructions import Vanished
 from quorate.cluster.engine.dispatch.line import PREFETCH_BYTES, Line, among
 from quorate.cluster.engine.dispatch.partition import Partition
-from quorate.cluster.values.log_events import Fetched, Opened, Scanned
-from quorate.cluster.values.log_record import RecordGroup, header_of
-from quorate.cluster.values.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
-from quorate.cluster.values.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.formats.log_record import RecordGroup, header_of
+from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
+from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
 
 SUSPECTS_MAX = 500  # per queue and partition: the tasks that a dead owner may have been running
 APPETITE = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served

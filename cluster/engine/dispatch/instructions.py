@@ -8,9 +8,9 @@ from typing import Any, NamedTuple, Protocol
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.renames import Rename
 from quorate.cluster.engine.tables.task_order import OrderTable
-from quorate.cluster.values.log_events import Progress, Reread
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.log_events import Progress, Reread
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
 from quorate.consensus import Claim, SessionView
 
 Origin = tuple[Source, int]

@@ -23,9 +23,9 @@ from quorate.cluster.engine.dispatch.loan_messages import (
     Settle,
     encode_message,
 )
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import UNREADABLE, QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.queues import UNREADABLE, QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 
 LOOK_S = 0.005  # a task that this node can run is offered once it has waited from one look to the next
 LOOK_S_PER_QUEUE = 0.0001

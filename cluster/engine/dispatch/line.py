@@ -10,10 +10,10 @@ from itertools import islice
 
 from pyroaring import BitMap64
 
-from quorate.cluster.values.envelope import decode_envelope
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_record import RecordGroup
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.log_record import RecordGroup
+from quorate.cluster.values.log.records import RecordPlace
 
 RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
 CHUNK_OVERHEAD_BYTES = 350

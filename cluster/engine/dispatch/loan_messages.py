@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_record import decode_queue
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.log_record import decode_queue
+from quorate.cluster.values.log.queues import QueueId
 
 COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
 STATUS_EVERY_S = 0.5

@@ -20,11 +20,11 @@ from quorate.cluster.engine.dispatch.index import Index
 from quorate.cluster.engine.dispatch.instructions import Ledger, Propose
 from quorate.cluster.engine.tables.key_list import KeyList
 from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, confirm
-from quorate.cluster.values.envelope import decode_envelope, encode_key, keys_or_zeros
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_record import RecordGroup
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
+from quorate.cluster.values.formats.log_record import RecordGroup
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_S = (0.002, 0.05)  # shortly after a change, and when nothing has happened for a while

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from pyroaring import BitMap64
 
 from quorate.cluster.engine.dispatch.line import Line
-from quorate.cluster.values.checkpoint import Checkpoint, OpenOffsets
-from quorate.cluster.values.log_events import Opened, Progress
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
+from quorate.cluster.values.log.log_events import Opened, Progress
+from quorate.cluster.values.log.queues import QueueId
 
 CHECKPOINT_EVERY_S = 2.0
 CHECKPOINT_BYTES_PER_S = 50_000  # large checkpoints are written less often

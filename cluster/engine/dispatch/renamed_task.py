@@ -15,7 +15,7 @@ from dataclasses import replace
 from quorate.cluster.engine.life.retry_record import MORE_BYTES_MAX, PROMISED
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.values.envelope import ASKED, GUARANTEE, Envelope, encode_envelope
+from quorate.cluster.values.formats.envelope import ASKED, GUARANTEE, Envelope, encode_envelope
 from quorate.executor import Guarantee
 
 

@@ -10,8 +10,8 @@ from quorate.cluster.engine.dispatch.index import Index
 from quorate.cluster.engine.dispatch.line import Line
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.sweep import Sweep
-from quorate.cluster.values.log_events import Fetched, Reread
-from quorate.cluster.values.records import RawRecords
+from quorate.cluster.values.log.log_events import Fetched, Reread
+from quorate.cluster.values.log.records import RawRecords
 
 LINES_MAX = 2  # read concurrently; requests are served in order, so more would only delay an urgent one
 LINE_BYTES = 2 << 20

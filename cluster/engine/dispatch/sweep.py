@@ -25,12 +25,12 @@ from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.renamed_task import renamed
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.values.envelope import decode_envelope, decode_key, keys_or_zeros
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.legacy_topics import is_legacy
-from quorate.cluster.values.log_events import Fetched
-from quorate.cluster.values.log_record import RecordGroup, header_of
-from quorate.cluster.values.records import RawRecords
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros
+from quorate.cluster.values.formats.log_record import RecordGroup, header_of
+from quorate.cluster.values.log.legacy_topics import is_legacy
+from quorate.cluster.values.log.log_events import Fetched
+from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim, ClaimState, Outcome
 
 STALE_MS = 1000  # a queue whose head is younger is left to the dispatcher

@@ -40,10 +40,10 @@ from quorate.cluster.engine.dispatch.rereads import Rereads
 from quorate.cluster.engine.dispatch.sweep import Sweep
 from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits
 from quorate.cluster.engine.dispatch.upkeep import Upkeep
-from quorate.cluster.values.envelope import keys_or_zeros
-from quorate.cluster.values.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
-from quorate.cluster.values.queues import UNREADABLE, IndexSummary, QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
+from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
 from quorate.consensus import Claim
 
 HANDLER_IN_FLIGHT_MAX = 20_000  # tasks of one handler that wait for a claim, a check or a mark

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300

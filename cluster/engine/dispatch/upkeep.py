@@ -10,10 +10,10 @@ from quorate.cluster.engine.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.engine.dispatch.lender import Lender, unrecorded
 from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.load.backlog_counts import add_counts
-from quorate.cluster.values.legacy_topics import is_legacy
-from quorate.cluster.values.log_events import Progress
-from quorate.cluster.values.queues import UNREADABLE, IndexSummary, QueueCount
-from quorate.cluster.values.records import Source
+from quorate.cluster.values.log.legacy_topics import is_legacy
+from quorate.cluster.values.log.log_events import Progress
+from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueCount
+from quorate.cluster.values.log.records import Source
 
 COMMIT_EVERY_S = 0.2
 

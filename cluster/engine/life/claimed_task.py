@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.executor import Guarantee, Task
 from quorate.executor.retries import DEATHS
 

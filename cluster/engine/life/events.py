@@ -10,7 +10,7 @@ from collections.abc import Container, Sequence, Set
 from dataclasses import dataclass
 
 from quorate.cluster.engine.life.claimed_task import Ended, Record
-from quorate.cluster.values.records import Source
+from quorate.cluster.values.log.records import Source
 from quorate.consensus import ClaimAnswer, ExecuteAnswer
 from quorate.executor import Answer
 

@@ -11,9 +11,9 @@ from quorate.cluster.engine.life.claimed_task import Ended, Record
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import StoreDead, StoreRetry
 from quorate.cluster.engine.life.retry_record import PROMISED, NextAttempt, Retrying, with_tenant
-from quorate.cluster.values.dead_record import encode_dead
-from quorate.cluster.values.envelope import decode_envelope
-from quorate.cluster.values.legacy_topics import lane_topic
+from quorate.cluster.values.formats.dead_record import encode_dead
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.executor import Outcome, Status, fault_of
 
 ENDINGS = {

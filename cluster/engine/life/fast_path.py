@@ -42,8 +42,8 @@ from quorate.cluster.engine.life.fast_path_events import (
     StoreResults,
     Undecodable,
 )
-from quorate.cluster.values.envelope import Envelope, decode_envelope
-from quorate.cluster.values.records import RecordPlace, Source
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
+from quorate.cluster.values.log.records import RecordPlace, Source
 from quorate.executor import Task
 
 _task = tuple.__new__  # called with (Task, fields); twice as fast as Task._make

@@ -10,10 +10,10 @@ import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from quorate.cluster.values.envelope import Columns
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace
-from quorate.cluster.values.topics import QUEUES
+from quorate.cluster.values.formats.envelope import Columns
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.topics import QUEUES
 from quorate.executor import Level, Task
 
 LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))

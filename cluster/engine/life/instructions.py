@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from quorate.cluster.engine.life.fast_path_events import Complete as Complete
 from quorate.cluster.engine.life.fast_path_events import GiveBack as GiveBack
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import Outcome
 from quorate.executor import Task
 

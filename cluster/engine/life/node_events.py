@@ -8,7 +8,7 @@ from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
 from quorate.cluster.engine.life.events import Adopted
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.task_store import TaskStore
-from quorate.cluster.values.records import Source
+from quorate.cluster.values.log.records import Source
 
 
 class NodeEvents:

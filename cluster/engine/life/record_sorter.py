@@ -17,7 +17,8 @@ from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered
 from quorate.cluster.engine.life.retry_record import answered_of, deaths_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.values.envelope import (
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import (
     CLAIMED,
     GUARANTEE,
     RETRY_OF,
@@ -31,8 +32,7 @@ from quorate.cluster.values.envelope import (
     metadata_of,
     trace_of,
 )
-from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.records import RawRecords
+from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim
 from quorate.executor import Guarantee, HandlerError, Task
 

@@ -14,11 +14,18 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from quorate.cluster.values.dead_record import Attempt, read_attempts
-from quorate.cluster.values.delay_tiers import due_ms, tier_s
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import CLAIMED, FAILURES, TENANT, Envelope, decode_envelope, encode_envelope
-from quorate.cluster.values.topics import delay_topic
+from quorate.cluster.values.formats.dead_record import Attempt, read_attempts
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import (
+    CLAIMED,
+    FAILURES,
+    TENANT,
+    Envelope,
+    decode_envelope,
+    encode_envelope,
+)
+from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
+from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
 from quorate.executor.retries import FREE_RULES, OF_DEATHS, SHARED
 

@@ -12,7 +12,7 @@ from collections import Counter
 from dataclasses import replace
 
 from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, LaneBacklog
-from quorate.cluster.values.queues import INDEX_BYTES_MAX
+from quorate.cluster.values.log.queues import INDEX_BYTES_MAX
 from quorate.cluster.values.task import Submitted
 
 RETRY_AFTER_MIN_S = 1.0

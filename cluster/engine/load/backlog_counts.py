@@ -11,14 +11,14 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from quorate.cluster.values.queues import (
+from quorate.cluster.values.log.queues import (
     INDEX_BYTES_MAX,
     INDEX_BYTES_PER_QUEUE,
     INDEX_BYTES_PER_TASK,
     IndexSummary,
     QueueCount,
 )
-from quorate.cluster.values.topics import DELAYED, LANES, PARKED
+from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 
 STAND_IN_MS = 60_000  # how long the last complete counts are used
 UNKNOWN_S = 1.0  # the assumed run time of a handler that has not been measured

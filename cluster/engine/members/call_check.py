@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from quorate.cluster.values.option_names import meant_option
+from quorate.executor.encoding.payload import CallShape
 from quorate.executor.handlers.parameters import misfit, takes_by_name
-from quorate.executor.payload import CallShape
 
 
 def refuse_call(

@@ -13,7 +13,7 @@ from typing import Any
 
 from quorate.cluster.engine.members.balance import NOBODY
 from quorate.cluster.engine.tables.partitions import Offer, PartitionsState, Release, report_command
-from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.log.ownership import Grant
 
 HANDOVER_S = 5.0  # after this, a number is released although a reader has not finished
 GIVE_UP_S = 4.0  # how long a node keeps its numbers while it cannot read from Kafka and another volunteer can

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.cluster.engine.load.backlog_counts import LaneLoad, add_counts, unfinished
-from quorate.cluster.values.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import ProgressView
-from quorate.cluster.values.topics import DEFAULT_LANE
 
 KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from datetime import UTC, datetime
 
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.owner_record import Owner
+from quorate.cluster.values.formats.owner_record import Owner
 
 UNOWNED = "unowned"  # the token for used topics without an owner record, as version 0.1 left them
 NODES_SHOWN = 5

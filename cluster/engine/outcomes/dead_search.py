@@ -11,11 +11,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from quorate.cluster.values.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
-from quorate.cluster.values.envelope import ASKED, EXPIRES, GUARANTEE, RETRY_OF, Envelope, decode_envelope, decode_key
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.records import StoredRecord
-from quorate.cluster.values.topics import PRIORITIES
+from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
+from quorate.cluster.values.formats.envelope import (
+    ASKED,
+    EXPIRES,
+    GUARANTEE,
+    RETRY_OF,
+    Envelope,
+    decode_envelope,
+    decode_key,
+)
+from quorate.cluster.values.log.records import StoredRecord
+from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
 
 HISTORY = "history"  # the envelope option that lists the attempts before the last one

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta, timezone
 
 from quorate.cluster.engine.load.backlog_counts import LaneBacklog
 from quorate.cluster.engine.tables.limit_commands import Change
-from quorate.cluster.values.envelope import Envelope
-from quorate.cluster.values.history_block import RunState
+from quorate.cluster.values.formats.envelope import Envelope
+from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 from quorate.cluster.values.views import RunView, WhyView

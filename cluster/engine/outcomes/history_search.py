@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from quorate.cluster.values.errors import RecordError, Refused
-from quorate.cluster.values.history_block import EndedRun, HistoryBlock, RunState, decode_block
-from quorate.cluster.values.records import StoredRecord, parse_place
+from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, RunState, decode_block
+from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.views import RunView, TaskFilter
 
 SAMPLED = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from quorate.cluster.engine.life.retry_record import last_error, last_traceback
-from quorate.cluster.values.envelope import Envelope
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.views import ExplainView
 

@@ -14,7 +14,7 @@ from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, add_count
 from quorate.cluster.engine.members.node_news import NodeNews
 from quorate.cluster.engine.tables.limit_commands import Kind
 from quorate.cluster.engine.tables.limits import LimitsState
-from quorate.cluster.values.queues import QueueCount
+from quorate.cluster.values.log.queues import QueueCount
 from quorate.cluster.values.views import QueuesView, QueueView
 
 OTHERS = "(others)"

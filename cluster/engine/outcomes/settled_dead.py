@@ -8,7 +8,7 @@ from __future__ import annotations
 from pyroaring import BitMap64
 
 from quorate.cluster.engine.outcomes.dead_search import is_task
-from quorate.cluster.values.dead_record import DeadRecord, Settlement
+from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement
 
 PLACES_MAX = 100_000  # settled records that are not tasks; beyond this, an old one may be listed again
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
 from quorate.cluster.engine.life.retry_record import last_error
-from quorate.cluster.values.envelope import Envelope
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.views import UnfinishedPage, UnfinishedView
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from quorate.cluster.engine.schedules.fire_times import FireTimes, ScheduleError
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
+from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.schedule import Misfire, Overlap, Schedule
-from quorate.cluster.values.topics import PRIORITIES
 
 NAME_CHARACTERS_MAX = 200
 ARGUMENTS_BYTES_MAX = 4_000  # every node keeps them in memory, and they are part of the Raft log

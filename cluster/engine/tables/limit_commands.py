@@ -10,7 +10,7 @@ import enum
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.values.log.topics import LANES
 from quorate.consensus import CommandRefused
 
 OPCODE = 71

@@ -17,9 +17,9 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr-defined]
 
 from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.log.legacy_topics import legacy_topics
 
 ROUND_S = 0.5  # refusals are delivered only between two metadata requests
 ROUND_MAX_S = 8.0  # the timeout doubles up to this, or a slow answer would never arrive

@@ -8,7 +8,7 @@ from typing import Any
 from confluent_kafka import Consumer
 
 from quorate.cluster.kafka.writing.producer import QUIET
-from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 
 PROPERTIES = QUIET | {
     "auto.offset.reset": "error",  # report a truncated log instead of silently continuing somewhere else

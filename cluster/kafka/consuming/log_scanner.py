@@ -33,12 +33,12 @@ from quorate.cluster.kafka.consuming.scanning import MISSING, SCAN_PROPERTIES, S
 from quorate.cluster.kafka.topics.completed_records import KEPT_S, CompletedRecords
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.log_events import LogInbox, Progress, Reread
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.records import PartitionId
-from quorate.cluster.values.topics import delay_topic, tasks_topic
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.log_events import LogInbox, Progress, Reread
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.records import PartitionId
+from quorate.cluster.values.log.topics import delay_topic, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for a task's key

@@ -18,11 +18,11 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaError, 
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.rereading import RangeReader
-from quorate.cluster.values.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import is_checkpoint
-from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
+from quorate.cluster.values.formats.log_record import is_checkpoint
+from quorate.cluster.values.log.records import PartitionId
 
 ASK_S = 4.0
 CHECKPOINT_S = 15.0

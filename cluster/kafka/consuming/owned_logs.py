@@ -12,9 +12,9 @@ from collections.abc import Mapping
 
 from quorate.cluster.kafka.consuming.opening import Opening
 from quorate.cluster.kafka.consuming.saving import SavedProgress
-from quorate.cluster.values.log_events import Closed, Leaving, LogInbox, LogPartition, Opened, Scanned
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.log.log_events import Closed, Leaving, LogInbox, LogPartition, Opened, Scanned
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.records import PartitionId
 
 _assignments = itertools.count(1)
 

@@ -12,10 +12,10 @@ from typing import cast
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_events import Fetched, LogInbox, Reread
-from quorate.cluster.values.log_record import group_records
-from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.log_record import group_records
+from quorate.cluster.values.log.log_events import Fetched, LogInbox, Reread
+from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.watched_thread import OnDemandThread
 
 RANGE_PROPERTIES = {

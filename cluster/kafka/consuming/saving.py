@@ -18,11 +18,11 @@ from confluent_kafka import TopicPartition
 
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import Opening
-from quorate.cluster.values.checkpoint import Pointer, decode_piece, encode_checkpoint
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.log_events import Progress
-from quorate.cluster.values.log_record import is_checkpoint
-from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.formats.checkpoint import Pointer, decode_piece, encode_checkpoint
+from quorate.cluster.values.formats.log_record import is_checkpoint
+from quorate.cluster.values.log.log_events import Progress
+from quorate.cluster.values.log.records import PartitionId
 
 REPEAT_S = 1.0  # for a commit that failed or was not answered
 REFRESH_S = 120.0  # Kafka expires the offsets of a group without members

@@ -18,9 +18,9 @@ from quorate.cluster.kafka.consuming.opening import epoch_of
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.rereading import columns_of, next_messages
-from quorate.cluster.values.log_events import LogInbox, Scanned
-from quorate.cluster.values.log_record import group_records
-from quorate.cluster.values.records import PartitionId
+from quorate.cluster.values.formats.log_record import group_records
+from quorate.cluster.values.log.log_events import LogInbox, Scanned
+from quorate.cluster.values.log.records import PartitionId
 
 SCAN_PROPERTIES = {
     "fetch.wait.max.ms": 100,  # the first fetch of a new partition waits for the one that is in flight

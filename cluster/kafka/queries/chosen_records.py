@@ -10,9 +10,9 @@ from itertools import pairwise
 from confluent_kafka import KafkaException
 
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import PartitionId, Span
+from quorate.cluster.values.log.records import PartitionId, Span
 
 GAP_RECORDS_MAX = 5000  # reading through a smaller gap is faster than seeking past it
 

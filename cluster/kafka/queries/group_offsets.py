@@ -5,7 +5,7 @@ from __future__ import annotations
 from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
-from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 
 PartitionRef = tuple[str, int]
 

@@ -18,8 +18,8 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaExcepti
 from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_of, silent_client
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
 
 PARTITIONS_EVERY_S = 60.0  # partitions may be added manually, and topics may be created later
 MONITOR_S = 0.5

@@ -16,12 +16,12 @@ from pyroaring import BitMap64
 from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
 from quorate.cluster.kafka.queries.lag import offsets_at, partitions_in
 from quorate.cluster.kafka.queries.span_reader import holds_checkpoint, read_spans, span_consumer
-from quorate.cluster.values.checkpoint import find_checkpoint, parse_pointer
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.records import PartitionId, Span
-from quorate.cluster.values.topics import delay_group, delay_topics, tasks_topic
+from quorate.cluster.values.formats.checkpoint import find_checkpoint, parse_pointer
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.records import PartitionId, Span
+from quorate.cluster.values.log.topics import delay_group, delay_topics, tasks_topic
 
 Record = tuple[bytes | None, bytes | None]  # key and value
 

@@ -10,11 +10,11 @@ from itertools import groupby
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import is_checkpoint
-from quorate.cluster.values.records import PartitionId, Span
-from quorate.cluster.values.topics import is_results_topic
+from quorate.cluster.values.formats.log_record import is_checkpoint
+from quorate.cluster.values.log.records import PartitionId, Span
+from quorate.cluster.values.log.topics import is_results_topic
 
 PIECE_RECORDS_MAX = 2_000
 POLL_S = 0.1

@@ -14,9 +14,9 @@ from confluent_kafka import KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import stands_between
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import Span, StoredRecord, parse_place
+from quorate.cluster.values.log.records import Span, StoredRecord, parse_place
 
 FIRST_PIECE_RECORDS = 50  # the first chunk when a partition is read backward
 PIECE_BYTES_MAX = 4 * 1024 * 1024  # later chunks grow to about this size

@@ -7,7 +7,7 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.topics import delay_topics, tasks_topic
+from quorate.cluster.values.log.topics import delay_topics, tasks_topic
 
 
 def uncommitted_keys(kafka: str, prefix: str, timeout_s: float) -> BitMap64:

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import decode_logged
+from quorate.cluster.values.formats.log_record import decode_logged
 
 UNREADABLE = "(unreadable)"
 

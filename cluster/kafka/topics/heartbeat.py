@@ -20,9 +20,9 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import committed_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import owner_topic, tasks_topic
+from quorate.cluster.values.log.topics import owner_topic, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 PARTITION = 0  # the owner topic has only one

@@ -17,9 +17,9 @@ from quorate.cluster.kafka.access.access_check import SAY_AGAIN_S, connect
 from quorate.cluster.kafka.access.kafka_retry import MOVES
 from quorate.cluster.kafka.topics.topic_rules import is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import partitions_of
+from quorate.cluster.values.log.topics import partitions_of
 
 COPIES_MAX = 3
 BROKERS_WITHIN_S = 15.0

@@ -11,11 +11,11 @@ from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.owner_record import Owner, owner_of
-from quorate.cluster.values.topics import delay_group, keyed_topics, owner_topic
+from quorate.cluster.values.formats.owner_record import Owner, owner_of
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import delay_group, keyed_topics, owner_topic
 
 ASK_S = 8.0
 EMPTY_EVERY_S = 0.5

@@ -14,8 +14,8 @@ from confluent_kafka.cimpl import NewPartitions
 
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.topics.topic_settings import tool
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import partitions_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.topics import partitions_of
 
 _log = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.cluster.values.topics import is_dead_topic, is_history_topic, is_owner_topic, is_results_topic
+from quorate.cluster.values.log.topics import is_dead_topic, is_history_topic, is_owner_topic, is_results_topic
 
 Settings = Mapping[str, str]
 

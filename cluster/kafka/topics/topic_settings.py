@@ -18,8 +18,8 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from quorate.cluster.kafka.access.kafka_retry import AGAIN_S, MOVES
 from quorate.cluster.kafka.topics.topic_rules import Settings, as_text, differing, in_steps, is_optional, is_required
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.kafka_access import KafkaAccess
 
 BY_POLICY = (KafkaError.POLICY_VIOLATION, KafkaError.INVALID_CONFIG, KafkaError.INVALID_REQUEST)
 BY_ACL = (KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.CLUSTER_AUTHORIZATION_FAILED)

@@ -14,9 +14,9 @@ from quorate.cluster.kafka.topics.topic_admin import copies_of, new_topic
 from quorate.cluster.kafka.topics.topic_partitions import how_to_add
 from quorate.cluster.kafka.topics.topic_rules import OPTIONAL, differing, in_steps, is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import how_to_set, read_settings, tool
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.topics import all_topics, owner_topic, partitions_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import all_topics, owner_topic, partitions_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

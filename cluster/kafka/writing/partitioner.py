@@ -8,7 +8,7 @@ idle nodes borrow from it. The other topics keep the groups that earlier version
 
 from __future__ import annotations
 
-from quorate.cluster.values.topics import LANES
+from quorate.cluster.values.log.topics import LANES
 
 TOGETHER = 4
 TASKS_TOGETHER = 256

@@ -16,8 +16,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.kafka_retry import MOVES
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, keys_together, partition_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
 
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 
 from quorate.cluster.engine.tables.label_news import worth_telling
 from quorate.cluster.engine.tables.labels import LabelsTable, Rows, forget, learn, learnt_by, routing_labels
-from quorate.cluster.values.topics import lane_of
+from quorate.cluster.values.log.topics import lane_of
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane

@@ -23,13 +23,13 @@ from quorate.cluster.engine.life.retry_record import last_error, last_traceback
 from quorate.cluster.kafka.queries.group_offsets import committed_of
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
-from quorate.cluster.values.delayed_record import Delayed, decode_delayed, replacement_of
-from quorate.cluster.values.envelope import decode_envelope
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import PartitionId, Span
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.log.records import PartitionId, Span
+from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
 from quorate.cluster.values.timing import WhenDue
-from quorate.cluster.values.topics import DUE, delay_group, delay_topics
 from quorate.consensus import KeyService
 
 FIND_S = 3.0  # less than a client's timeout for one node

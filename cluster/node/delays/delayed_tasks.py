@@ -13,11 +13,11 @@ from quorate.cluster.engine.life.retry_record import last_error
 from quorate.cluster.engine.outcomes.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
 from quorate.cluster.node.delays.delay_lookup import is_confirmed
-from quorate.cluster.values.delayed_record import Delayed, decode_delayed, replacement_of
-from quorate.cluster.values.envelope import Envelope, decode_envelope, decode_key, tenant_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import delay_group, delay_topics
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key, tenant_of
+from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
 from quorate.consensus import KeyService
 

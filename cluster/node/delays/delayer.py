@@ -40,15 +40,15 @@ from quorate.cluster.kafka.writing.producer import TaskProducer, read_place
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.delays.delay_lookup import is_confirmed
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
-from quorate.cluster.values.dead_record import encode_dead
-from quorate.cluster.values.delayed_record import Delayed
-from quorate.cluster.values.envelope import decode_envelope, decode_key
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import queue_of
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import PartitionId, RawRecords, RecordPlace
-from quorate.cluster.values.topics import DUE, dead_topic, delay_topic, delay_topics, tasks_topic
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.dead_record import encode_dead
+from quorate.cluster.values.formats.delayed_record import Delayed
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
+from quorate.cluster.values.formats.log_record import queue_of
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.log.topics import DUE, dead_topic, delay_topic, delay_topics, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 

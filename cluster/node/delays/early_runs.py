@@ -17,9 +17,9 @@ from quorate.cluster.engine.outcomes.unfinished_pages import NOT_DELAYED
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.submitting.confirmed_store import ToStore, store_bound
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed, replacement_of
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.topics import delay_topic
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
+from quorate.cluster.values.log.topics import delay_topic
 from quorate.cluster.values.views import RunNowView
 from quorate.consensus import KeyService
 

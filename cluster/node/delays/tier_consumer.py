@@ -16,9 +16,9 @@ from confluent_kafka import KafkaError, KafkaException, Message, TopicPartition
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.resumed_places import ResumedPlaces
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import PartitionId
-from quorate.cluster.values.topics import delay_group, delay_topics
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.records import PartitionId
+from quorate.cluster.values.log.topics import delay_group, delay_topics
 
 FETCH_RECORDS_MAX = 1000
 ASK_S = 1.0

@@ -54,9 +54,9 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.envelope import decode_envelope, encode_key
-from quorate.cluster.values.history_block import RunState
-from quorate.cluster.values.topics import dead_topic, results_topic
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.history_block import RunState
+from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
 from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 

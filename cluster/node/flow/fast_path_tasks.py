@@ -29,11 +29,11 @@ from quorate.cluster.engine.life.ledger_calls import LedgerCalls
 from quorate.cluster.engine.life.retry_record import with_tenant
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.dead_record import encode_dead
-from quorate.cluster.values.envelope import decode_envelope, encode_key
-from quorate.cluster.values.history_block import RunState
-from quorate.cluster.values.legacy_topics import lane_topic
-from quorate.cluster.values.topics import dead_topic, results_topic
+from quorate.cluster.values.formats.dead_record import encode_dead
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.history_block import RunState
+from quorate.cluster.values.log.legacy_topics import lane_topic
+from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.consensus import ExecuteAnswer, KeyService
 from quorate.executor import Task
 

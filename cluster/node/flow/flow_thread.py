@@ -36,10 +36,10 @@ from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessa
 from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
-from quorate.cluster.values.log_events import Progress, Reread
-from quorate.cluster.values.queues import INDEX_BYTES_MAX, IndexSummary
-from quorate.cluster.values.records import PartitionId, RawRecords, RecordPlace
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.log.log_events import Progress, Reread
+from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 TICK_S, IDLE_TICK_S = 0.05, 0.25

@@ -19,8 +19,8 @@ from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
 from quorate.cluster.node.flow.run_notes import LONG_S, RunNotes
-from quorate.cluster.values.envelope import decode_envelope
-from quorate.cluster.values.history_block import RunState
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.history_block import RunState
 from quorate.executor import Outcome, Status
 
 

@@ -7,8 +7,8 @@ import queue
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from quorate.cluster.values.log_events import LogEvent, Scanned
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.log_events import LogEvent, Scanned
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 from quorate.executor import Outcome
 
 ITEMS_MAX = 1000  # in one turn

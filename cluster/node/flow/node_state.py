@@ -15,7 +15,7 @@ from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
 from quorate.executor import Executor

@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice, repeat
 
 from quorate.cluster.engine.life.retry_record import cut
-from quorate.cluster.values.delay_tiers import due_ms
-from quorate.cluster.values.envelope import decode_columns, decode_envelope
-from quorate.cluster.values.history_block import ERROR_BYTES_MAX, EndedRun, RunState
+from quorate.cluster.values.formats.envelope import decode_columns, decode_envelope
+from quorate.cluster.values.formats.history_block import ERROR_BYTES_MAX, EndedRun, RunState
+from quorate.cluster.values.log.delay_tiers import due_ms
 
 KEPT_A_SECOND = 2_000
 BURST = 5_000

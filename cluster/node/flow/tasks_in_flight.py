@@ -29,8 +29,8 @@ from quorate.cluster.node.flow.hand_over import HandOver
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.envelope import Envelope, decode_envelope
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
 
 OFFER_TASKS_MAX = 1000

@@ -21,7 +21,7 @@ from quorate.cluster.engine.tables.cluster_version import VersionTable
 from quorate.cluster.engine.tables.partitions import NUMBERS_MAX, PartitionsTable
 from quorate.cluster.node.members.owner_watch import OwnerWatch
 from quorate.cluster.node.members.reachability import responsive_peers
-from quorate.cluster.values.ownership import Grant, PartitionReader
+from quorate.cluster.values.log.ownership import Grant, PartitionReader
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 

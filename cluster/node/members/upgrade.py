@@ -14,9 +14,9 @@ from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 

@@ -19,13 +19,13 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.outcomes.result_reader import ResultReader
 from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, store_bound
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.dead_record import Settlement, Verb, encode_settlement
-from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import parse_place
+from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.records import parse_place
+from quorate.cluster.values.log.topics import dead_topic
 from quorate.cluster.values.task import Submitted
-from quorate.cluster.values.topics import dead_topic
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import ConsensusError, KeyService
 

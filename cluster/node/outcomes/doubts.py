@@ -17,9 +17,9 @@ from dataclasses import replace
 
 from quorate.cluster.engine.outcomes.dead_search import HISTORY, attempt_views
 from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
-from quorate.cluster.values.dead_record import read_attempts
-from quorate.cluster.values.envelope import Envelope
 from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.formats.dead_record import read_attempts
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.views import DoubtsPage, DoubtView, OvertakenPage, OvertakenView, ResolvedView
 from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, NoQuorum, Outcome
 from quorate.consensus import Refused as RefusedByLedger

@@ -20,8 +20,8 @@ from quorate.cluster.node.outcomes.history import TaskHistory
 from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
 from quorate.cluster.node.outcomes.tasks import NodeTasks
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.envelope import Envelope, decode_envelope
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService

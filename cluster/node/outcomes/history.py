@@ -15,9 +15,9 @@ from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
 from quorate.cluster.node.flow.run_notes import RunNotes
-from quorate.cluster.values.history_block import encode_blocks
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.topics import history_topic
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.history_block import encode_blocks
+from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import HistoryPage, TaskFilter
 
 PARTITION = 0

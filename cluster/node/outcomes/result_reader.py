@@ -20,10 +20,10 @@ from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import keep_for
 from quorate.cluster.kafka.writing.producer import TaskProducer, read_place, whole_topics_consumer
-from quorate.cluster.values.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.envelope import decode_key, encode_key
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.envelope import decode_key, encode_key
 from quorate.cluster.watched_thread import WatchedThread
 
 ERRORS_MAX = 100_000

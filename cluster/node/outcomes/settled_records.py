@@ -8,9 +8,9 @@ from collections.abc import Callable
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, is_task
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
-from quorate.cluster.values.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.log.records import StoredRecord
 
 KEPT_S = 7 * 86_400.0  # so that operators can still see what happened to them
 LOOK_EVERY_S = 600.0

@@ -16,11 +16,11 @@ from typing import NamedTuple
 from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
-from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import decode_logged, is_checkpoint
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import decode_logged, is_checkpoint
+from quorate.cluster.values.log.queues import QueueId
 
 FIND_S = 3.0
 

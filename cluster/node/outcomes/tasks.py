@@ -17,7 +17,7 @@ from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.outcomes.result_reader import ResultReader
 from quorate.cluster.node.outcomes.task_reports import TaskReports
-from quorate.cluster.values.owner_record import LedgerLoss
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, KeyService, Outcome
 from quorate.executor import encode_value

@@ -13,8 +13,8 @@ from itertools import islice
 from quorate.cluster.engine.outcomes.queue_messages import OpenPart, Reply
 from quorate.cluster.engine.outcomes.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.values.records import PartitionId
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.log.records import PartitionId
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView
 from quorate.executor import Executor
 

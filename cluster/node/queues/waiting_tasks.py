@@ -10,10 +10,10 @@ from quorate.cluster.engine.outcomes.queue_messages import OpenPart
 from quorate.cluster.engine.outcomes.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
 from quorate.cluster.kafka.queries.chosen_records import read_chosen
 from quorate.cluster.node.queues.local_tasks import named_partition
-from quorate.cluster.values.envelope import decode_envelope, decode_key
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.log_record import decode_logged
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
+from quorate.cluster.values.formats.log_record import decode_logged
 from quorate.cluster.values.views import UnfinishedView
 from quorate.consensus import ClaimState, KeyService
 

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.engine.tables.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again

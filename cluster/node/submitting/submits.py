@@ -24,14 +24,22 @@ from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE, ToStore, store_bound
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
-from quorate.cluster.values.delay_tiers import tier_s
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import KEY_MAX, KIND_CHARACTERS_MAX, TENANT, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import (
+    KEY_MAX,
+    KIND_CHARACTERS_MAX,
+    TENANT,
+    Envelope,
+    encode_envelope,
+    encode_key,
+)
+from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.guarantees import guarantee_options
-from quorate.cluster.values.legacy_topics import lane_topic
-from quorate.cluster.values.log_record import header_of, queue_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.delay_tiers import tier_s
+from quorate.cluster.values.log.legacy_topics import lane_topic
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import DUE, PRIORITIES, delay_topic, tasks_topic
 from quorate.cluster.values.refusals import (
     behind_failure,
     encode_new_task,
@@ -44,10 +52,9 @@ from quorate.cluster.values.refusals import (
 )
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
-from quorate.cluster.values.topics import DUE, PRIORITIES, delay_topic, tasks_topic
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import Guarantee, Handler
-from quorate.executor.payload import CallShape, call_shape
+from quorate.executor.encoding.payload import CallShape, call_shape
 
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0

@@ -21,14 +21,14 @@ from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, remo
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.span_reader import newest_key
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.values.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.history_block import EndedRun, HistoryBlock, decode_block
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.owner_record import LedgerLoss
-from quorate.cluster.values.records import StoredRecord
-from quorate.cluster.values.topics import dead_topic, history_topic, keyed_topics, results_topic
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, decode_block
+from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.records import StoredRecord
+from quorate.cluster.values.log.topics import dead_topic, history_topic, keyed_topics, results_topic
 from quorate.consensus import KeyService, Outcome
 
 ASK_S = 8.0

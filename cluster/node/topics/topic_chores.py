@@ -14,8 +14,8 @@ from quorate.cluster.node.outcomes.settled_records import SettledRecords
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.node.topics.topics_owner import TopicsOwner
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import delay_group, delay_topics
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 

@@ -15,9 +15,9 @@ from quorate.cluster.kafka.topics.topic_admin import keep_bytes, repair_topics
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import history_topic, keyed_topics, owner_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import history_topic, keyed_topics, owner_topic, tasks_topic
 
 HISTORY_S = 30 * 86_400.0  # older history is deleted even below the size limit
 AGAIN_S = 2.0

@@ -25,12 +25,12 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
+from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
+from quorate.cluster.values.log.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor.loopback import is_loopback
+from quorate.executor.system.loopback import is_loopback
 
 IDENTITY = "cluster:identity"  # the unique value whose binding stores the identity
 LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes

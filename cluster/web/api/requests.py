@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from quorate.cluster.client.json_tasks import parse_json, task_from_json
-from quorate.cluster.values.durations import parse_duration
-from quorate.cluster.values.envelope import sound_trace
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import sound_trace
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.web.lists import key_of
 

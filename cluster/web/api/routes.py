@@ -19,7 +19,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from quorate.cluster.client.async_client import AsyncClient
-from quorate.cluster.values.api_roles import needed_role
+from quorate.cluster.values.configuration.api_roles import needed_role
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, ResultGone, WaitTimeout
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.admission import Admission, json_bytes

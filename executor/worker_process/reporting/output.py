@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from contextvars import ContextVar
 from typing import Any, TextIO
 
-from quorate.executor.log_lines import LoggedTask
+from quorate.executor.text.log_lines import LoggedTask
 from quorate.executor.worker_process.reporting.task_lines import TaskLines
 
 OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept

@@ -10,9 +10,9 @@ import contextlib
 import logging
 import os
 
-from quorate.executor.log_lines import LoggedTask, lines_of
-from quorate.executor.printable import printable_json
 from quorate.executor.task import LogForm
+from quorate.executor.text.log_lines import LoggedTask, lines_of
+from quorate.executor.text.printable import printable_json
 
 STDERR = 2
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.compilers import CompilerMissing, compiled_c, compiled_java
+from bench.harness.compilers import CompilerMissing, compiled_c, compiled_java
 from quorate.executor import Source
 
 HERE = Path(__file__).parent

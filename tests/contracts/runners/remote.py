@@ -20,7 +20,7 @@ from types import MappingProxyType
 
 import pytest
 
-from bench.compilers import CompilerMissing, compiled_java
+from bench.harness.compilers import CompilerMissing, compiled_java
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor.languages.java import API_JAR
 from quorate.executor.rpc import Access

@@ -9,12 +9,13 @@ from pathlib import Path
 import grpc
 import pytest
 
-from bench import balance, failover, fairness, flood_charts, lanes, latency, ledger
-from bench.big_ledger import big_ledger, put_on_disk
-from bench.node_group import NodeGroup
+from bench import balance, failover, fairness, lanes, latency, ledger
+from bench.harness.big_ledger import big_ledger, put_on_disk
+from bench.harness.node_group import NodeGroup
+from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.peers.grpc_calls import Calls
 from bench.peers.python_peers import noop_tasks_per_s
-from bench.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.plots import flood_charts
 
 pytestmark = pytest.mark.integration
 

@@ -8,7 +8,7 @@ import pytest
 
 from bench import submit
 from bench.ceiling import ceiling_tasks_per_s
-from bench.drain import Queue, drain
+from bench.workloads.drain import Queue, drain
 
 pytestmark = pytest.mark.integration
 

@@ -13,10 +13,10 @@ from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.delayed_record import decode_delayed
-from quorate.cluster.values.envelope import TENANT, Envelope, decode_envelope, tenant_of
-from quorate.cluster.values.log_record import decode_logged
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.envelope import TENANT, Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.formats.log_record import decode_logged
+from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import Submitted
 from quorate.consensus import KeyService

@@ -13,10 +13,10 @@ from quorate.cluster.kafka.access.kafka_retry import stands_between
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, Due
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed, replacement_of
-from quorate.cluster.values.envelope import encode_key
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.topics import TIER_PARTITIONS, all_topics, delay_group, delay_topic
 from quorate.cluster.values.timing import WhenDue
-from quorate.cluster.values.topics import TIER_PARTITIONS, all_topics, delay_group, delay_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

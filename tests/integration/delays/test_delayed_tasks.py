@@ -17,8 +17,8 @@ from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
+from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import delay_group, delay_topic
 from quorate.executor import Guarantee
 from tests.integration.web.page_browser import until
 

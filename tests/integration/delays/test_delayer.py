@@ -17,12 +17,19 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.delays.delayer import Delayer
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import CLAIMED, Envelope, decode_envelope, decode_key, encode_envelope, encode_key
-from quorate.cluster.values.log_record import decode_logged
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.records import RawRecords, RecordPlace, Source
-from quorate.cluster.values.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import (
+    CLAIMED,
+    Envelope,
+    decode_envelope,
+    decode_key,
+    encode_envelope,
+    encode_key,
+)
+from quorate.cluster.values.formats.log_record import decode_logged
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
 from quorate.consensus import KeyService
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]

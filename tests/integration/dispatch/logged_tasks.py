@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.values.envelope import Envelope, decode_envelope, encode_envelope
-from quorate.cluster.values.log_record import decode_logged, header_of, is_checkpoint, queue_of
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.topics import DEFAULT_LANE, tasks_topic
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope
+from quorate.cluster.values.formats.log_record import decode_logged, header_of, is_checkpoint, queue_of
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import DEFAULT_LANE, tasks_topic
 
 WITHIN_S = 60.0
 

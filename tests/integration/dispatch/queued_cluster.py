@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.envelope import Envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, encode_key
+from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 from quorate.executor import encode_arguments
 from tests.integration.dispatch import queued_handlers
 from tests.integration.dispatch.logged_tasks import task_record

@@ -14,11 +14,11 @@ from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.log_events import Fetched, Leaving, LogEvent, Opened, Progress, Reread, Scanned
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.ownership import Grant
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.log_events import Fetched, Leaving, LogEvent, Opened, Progress, Reread, Scanned
+from quorate.cluster.values.log.ownership import Grant
+from quorate.cluster.values.log.queues import QueueId
 
 WITHIN_S = 30.0
 QUEUE = QueueId("works")

@@ -11,8 +11,8 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import Arguments, SharedOptions, new_tasks
 from quorate.cluster.client.submit_errors import accepted
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.topics import PARTITIONS
 
 
 def spread_keys(client: Client, count: int) -> list[int]:

@@ -12,9 +12,9 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.values.checkpoint import Checkpoint, OpenOffsets
-from quorate.cluster.values.log_events import Closed, Opened, Progress
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
+from quorate.cluster.values.log.log_events import Closed, Opened, Progress
+from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.delays.test_delayer import Ground
 from tests.integration.dispatch.scanned_log import QUEUE, ScannedLog, committed, store, until
 

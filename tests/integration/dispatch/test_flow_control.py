@@ -12,10 +12,10 @@ import pytest
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.node import Node
-from quorate.cluster.values.envelope import Envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, encode_key
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask, TaskState
-from quorate.cluster.values.topics import tasks_topic
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 

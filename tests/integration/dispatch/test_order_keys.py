@@ -18,7 +18,7 @@ from confluent_kafka.admin import AdminClient, NewPartitions
 from quorate import Client, Exhausted, Refused, TaskState, new_task
 from quorate.cluster.engine.tables.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import PARTITIONS, tasks_topic
+from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from tests.integration.dispatch import ordered_handlers
 from tests.integration.limits.test_steering import until

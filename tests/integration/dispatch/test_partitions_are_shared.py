@@ -13,7 +13,7 @@ from quorate.cluster.engine.tables.cluster_version import VersionTable, switch_c
 from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.partition_keeper import PartitionKeeper
-from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.log.ownership import Grant
 from quorate.consensus import KeyService
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]

@@ -13,12 +13,12 @@ from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.engine.dispatch.rereads import OVERDRAFT
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
-from quorate.cluster.values.checkpoint import parse_pointer
-from quorate.cluster.values.envelope import CLAIMED, encode_key
 from quorate.cluster.values.errors import Exhausted
-from quorate.cluster.values.log_record import is_checkpoint
+from quorate.cluster.values.formats.checkpoint import parse_pointer
+from quorate.cluster.values.formats.envelope import CLAIMED, encode_key
+from quorate.cluster.values.formats.log_record import is_checkpoint
+from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import PARTITIONS
 from tests.integration.dispatch.queued_cluster import CACHE_MB, VOTERS, WITHIN_S, QueuedCluster
 from tests.integration.dispatch.scanned_log import committed
 from tests.integration.failed_tasks.ledger_member import ledger_member

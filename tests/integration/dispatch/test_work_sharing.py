@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import pytest
 
 from quorate.cluster.engine.dispatch.lender import INLINE_BYTES_MAX
-from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.log.topics import PARTITIONS
 from tests.integration.dispatch.queued_cluster import WITHIN_S, QueuedCluster
 from tests.integration.limits.test_steering import until
 

@@ -12,9 +12,9 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_key
+from quorate.cluster.values.formats.envelope import CLAIMED, Envelope, encode_key
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record

@@ -17,10 +17,10 @@ from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, UNIQUE_VALUE
-from quorate.cluster.values.dead_record import encode_dead
-from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.dead_record import encode_dead
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.log.topics import dead_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import dead_topic, tasks_topic
 from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record

@@ -19,9 +19,9 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.outcomes.result_reader import ResultReader
-from quorate.cluster.values.envelope import encode_key
 from quorate.cluster.values.errors import ResultGone
-from quorate.cluster.values.topics import dead_topic, results_topic
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.topics import dead_topic, results_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

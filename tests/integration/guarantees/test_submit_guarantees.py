@@ -12,8 +12,8 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
-from quorate.cluster.values.envelope import GUARANTEE
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import GUARANTEE
 from tests.integration.dispatch.logged_tasks import logged_tasks
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]

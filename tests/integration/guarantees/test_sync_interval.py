@@ -16,8 +16,8 @@ from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import PARTITIONS, tasks_topic
 from tests.integration.dispatch.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]

@@ -22,9 +22,9 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.kafka.writing.partitioner import TOGETHER
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed
-from quorate.cluster.values.envelope import encode_key, encode_task
-from quorate.cluster.values.topics import delay_topic
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import encode_key, encode_task
+from quorate.cluster.values.log.topics import delay_topic
 from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import decode_arguments, encode_arguments
 from tests.integration.dispatch.spread_submits import submit_spread

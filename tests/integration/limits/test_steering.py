@@ -18,8 +18,8 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Exhausted, Refused
+from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import PARTITIONS
 from tests.integration.dispatch.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]

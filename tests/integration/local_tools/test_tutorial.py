@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from quorate import NodeSettings
-from quorate.cluster.values.api_roles import read_callers
+from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.consensus.transport.certificates import TlsFiles, tls_contexts
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

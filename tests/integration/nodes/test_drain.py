@@ -14,7 +14,7 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned, until

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.takeover import take_over
+from bench.workloads.takeover import take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused

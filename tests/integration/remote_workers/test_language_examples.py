@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.compilers import CompilerMissing, compiled_c
+from bench.harness.compilers import CompilerMissing, compiled_c
 from quorate.executor import Status, of_jars
 from quorate.executor.languages.java import API_JAR
 from tests.contracts.runners.desk import Desk

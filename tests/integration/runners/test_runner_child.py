@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import decode_value
+from quorate.executor.encoding.payload import lost_value
 from quorate.executor.ipc.frames import PROTOCOL
-from quorate.executor.payload import lost_value
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
 
 pytestmark = pytest.mark.integration

@@ -23,7 +23,7 @@ from quorate.executor import (
     encode_arguments,
     owner_thread,
 )
-from quorate.executor.payload import lost_value
+from quorate.executor.encoding.payload import lost_value
 from tests.integration.standalone_executor.executor_desk import WAIT_S, Desk, await_file, await_that
 
 pytestmark = pytest.mark.integration

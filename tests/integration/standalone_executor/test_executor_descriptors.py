@@ -35,7 +35,7 @@ def give_back(held):
     resource.setrlimit(resource.RLIMIT_NOFILE, LIMIT)
 '''
 GOES_ON = """
-from quorate.executor.gauges import Gauges
+from quorate.executor.system.gauges import Gauges
 
 with Executor(workers=1) as executor:
     assert executor.submit(os.getpid).result(20) != os.getpid()

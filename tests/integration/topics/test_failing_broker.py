@@ -17,8 +17,8 @@ from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
-from quorate.cluster.values.log_events import LogEvent, Progress, Scanned
-from quorate.cluster.values.ownership import Grant
+from quorate.cluster.values.log.log_events import LogEvent, Progress, Scanned
+from quorate.cluster.values.log.ownership import Grant
 from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]

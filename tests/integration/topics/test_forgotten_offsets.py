@@ -11,7 +11,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import tasks_topic
+from quorate.cluster.values.log.topics import tasks_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 

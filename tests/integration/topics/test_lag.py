@@ -14,13 +14,13 @@ from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.values.checkpoint import Checkpoint, OpenOffsets, Pointer, encode_checkpoint
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import Span
-from quorate.cluster.values.topics import PARTITIONS, tasks_topic
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets, Pointer, encode_checkpoint
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import Span
+from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 
 pytestmark = pytest.mark.integration
 

@@ -18,8 +18,8 @@ from quorate.cluster.kafka.writing.producer import (
     whole_topics_consumer,
 )
 from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.topics import PARTITIONS
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.topics import PARTITIONS
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,7 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.topics import all_topics
+from quorate.cluster.values.log.topics import all_topics
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 

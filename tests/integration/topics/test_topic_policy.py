@@ -25,8 +25,8 @@ from quorate.cluster.local.kafka_jars import kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics, require_safe_topics
 from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.values.log.topics import delay_topics, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import delay_topics, keyed_topics
 from tests.integration.limits.test_steering import until
 from tests.integration.nodes.test_node_start import node
 from tests.integration.topics.test_topics import settings_of

@@ -14,8 +14,8 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
+from quorate.cluster.values.log.topics import PARTITIONS, dead_topic, keyed_topics, results_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import PARTITIONS, dead_topic, keyed_topics, results_topic, tasks_topic
 from tests.integration.guarantees.test_results import Reader
 from tests.integration.limits.test_steering import until
 from tests.integration.topics.test_topics import settings_of

@@ -25,9 +25,9 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.topics import all_topics, dead_topic, owner_topic, tasks_topic
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, tasks_topic
 from tests.integration.limits.test_steering import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]

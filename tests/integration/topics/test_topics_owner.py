@@ -24,10 +24,10 @@ from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.node.topics.topics_owner import RUNNING_S
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.legacy_topics import legacy_topics
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]

@@ -18,10 +18,10 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.api_roles import read_callers
-from quorate.cluster.values.envelope import CLAIMED, Envelope, encode_key
+from quorate.cluster.values.configuration.api_roles import read_callers
+from quorate.cluster.values.formats.envelope import CLAIMED, Envelope, encode_key
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.topics import tasks_topic
 from quorate.cluster.values.views import NodeView
 from quorate.cluster.web.app import WebApp
 from quorate.cluster.web.page_access import PageAccess

@@ -7,29 +7,29 @@ from __future__ import annotations
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     # Values: tasks and their outcomes, errors, what a handler gets as its context.
-    ("executor/histogram.py", "executor/loopback.py", "executor/traces.py"),
+    ("executor/histogram.py", "executor/system/loopback.py", "executor/traces.py"),
     (
         "executor/task.py",
         "executor/errors.py",
         "executor/failure.py",
         "executor/context.py",
-        "executor/control_groups.py",
-        "executor/linux_calls.py",
-        "executor/fields.py",
-        "executor/plain_values.py",
-        "executor/printable.py",
-        "executor/text_files.py",
+        "executor/system/control_groups.py",
+        "executor/system/linux_calls.py",
+        "executor/encoding/fields.py",
+        "executor/encoding/plain_values.py",
+        "executor/text/printable.py",
+        "executor/text/text_files.py",
         "executor/waiting.py",
     ),
-    ("executor/time_zones.py", "executor/typed_values/"),
+    ("executor/encoding/time_zones.py", "executor/typed_values/"),
     # Arguments as bytes, retries, checks of effects, decisions with their reasons.
     (
-        "executor/gauges.py",
-        "executor/payload.py",
+        "executor/system/gauges.py",
+        "executor/encoding/payload.py",
         "executor/retries.py",
         "executor/checks/",
         "executor/decision_log.py",
-        "executor/log_lines.py",
+        "executor/text/log_lines.py",
     ),
     # Declarations of handlers, and where they come from.
     ("executor/handlers/",),

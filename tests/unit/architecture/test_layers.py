@@ -13,7 +13,7 @@ TABLES = {"cluster": layers_cluster, "consensus": layers_consensus, "executor": 
 IMPURE = {"asyncio", "logging", "os", "random", "secrets", "socket", "subprocess", "threading", "time"}
 ROOMS = {"consensus": {"consensus"}, "executor": {"executor"}, "cluster": {"cluster", "consensus", "executor"}}
 INSIDE = [file for file in FILES if file.split("/")[0] in TABLES and not file.endswith(DOOR)]
-WITH_CHANCE = "cluster/values/separator.py"  # drawn once, when it is imported; it says why
+WITH_CHANCE = "cluster/values/formats/separator.py"  # drawn once, when it is imported; it says why
 
 
 def floor(file: str) -> tuple[int, str]:

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from bench import lanes, latency
-from bench.flood import Flood, long_work, read_flood, throughput_kept
-from bench.measurement import report
-from bench.moments import Event, Moment, note, read_moments
+from bench.harness.measurement import report
+from bench.harness.moments import Event, Moment, note, read_moments
+from bench.workloads.flood import Flood, long_work, read_flood, throughput_kept
 
 pytestmark = pytest.mark.unit
 

@@ -10,10 +10,10 @@ from concurrent.futures import Future
 import pytest
 
 from bench import failover, ledger
-from bench.callers import Answered, closed_loop, percentile, windowed
-from bench.failover_tasks import Failover, judge_failover
-from bench.measurement import figure, report
+from bench.harness.callers import Answered, closed_loop, percentile, windowed
+from bench.harness.measurement import figure, report
 from bench.peers.etcd import MISSING, put_requests
+from bench.workloads.failover_tasks import Failover, judge_failover
 
 pytestmark = pytest.mark.unit
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from bench.drain import Drained
 from bench.noop import Round, figures_of
 from bench.peers.python_peers import PEERS
+from bench.workloads.drain import Drained
 
 pytestmark = pytest.mark.unit
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.open_loop import open_loop
+from bench.harness.open_loop import open_loop
 from bench.peers import environments
 from bench.peers.counting import count_run, runs
 from bench.peers.environments import PeerMissing

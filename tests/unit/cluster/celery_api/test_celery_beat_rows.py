@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from quorate.celery import crontab
-from quorate.cluster.celery.beat_rows import Row, schedule_for
-from quorate.cluster.celery.schedules import Entry
+from quorate.cluster.celery.beat.beat_rows import Row, schedule_for
+from quorate.cluster.celery.beat.schedules import Entry
 
 pytestmark = pytest.mark.unit
 

@@ -1,7 +1,7 @@
 import pytest
 
 from quorate.celery import Celery
-from quorate.cluster.celery.task_options import handler_options
+from quorate.cluster.celery.loading.task_options import handler_options
 
 pytestmark = pytest.mark.unit
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from quorate.celery import Celery, CeleryDifference, shared_task
-from quorate.cluster.celery import signals
-from quorate.cluster.celery.dispatch import Signal
+from quorate.cluster.celery.signaling import signals
+from quorate.cluster.celery.signaling.dispatch import Signal
 from quorate.testing import MemoryClient
 from tests.integration.celery_apps import celery_shop as shop
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorate import Refused, TaskDead, handler
 from quorate.celery import Celery, CeleryDifference, Task
-from quorate.cluster.celery.stored_errors import raised_by
+from quorate.cluster.celery.running.stored_errors import raised_by
 from quorate.executor.handlers.registry import registered
 from quorate.testing import MemoryClient, in_memory
 

@@ -15,8 +15,8 @@ from quorate.cluster.cli import main
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import OutputView
-from quorate.executor.log_lines import lines_of
 from quorate.executor.task import LogForm
+from quorate.executor.text.log_lines import lines_of
 from quorate.executor.worker_process.reporting.task_lines import TaskLines
 from quorate.testing import in_memory
 

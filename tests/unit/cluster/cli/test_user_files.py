@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.server.guard import Guard
-from quorate.cluster.values.kafka_properties import kafka_access
+from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor.rpc import read_token
 

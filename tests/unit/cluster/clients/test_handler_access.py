@@ -11,8 +11,8 @@ from quorate import NodeSettings
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.handler_access import admit_handlers
-from quorate.cluster.values.api_roles import Caller, Role
-from quorate.cluster.values.own_node import OwnNode
+from quorate.cluster.values.configuration.api_roles import Caller, Role
+from quorate.cluster.values.configuration.own_node import OwnNode
 
 pytestmark = pytest.mark.unit
 

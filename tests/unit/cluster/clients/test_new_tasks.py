@@ -8,7 +8,7 @@ import pytest
 
 from quorate import Client, Refused
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.values.addresses import parse_addresses
+from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.errors import SettingsError
 
 pytestmark = pytest.mark.unit

@@ -22,7 +22,7 @@ from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.renewed_context import RenewedContext
 from quorate.cluster.server.submit_server import SubmitServer
-from quorate.cluster.values.api_roles import Caller, Role
+from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate

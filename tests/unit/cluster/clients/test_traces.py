@@ -22,7 +22,7 @@ from quorate.cluster.engine.life.events import Arrived
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Delivered, Run
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.envelope import TRACE, Envelope, decode_envelope, encode_envelope
+from quorate.cluster.values.formats.envelope import TRACE, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.refusals import encode_new_task
 from quorate.cluster.values.task import NewTask
 from quorate.executor import Guarantee, Handler, Task, encode_arguments

@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from quorate import Batch, Call, DeadFilter, HandlerError, TaskDead, checks, handler, testing
-from quorate.cluster.values.envelope import decode_envelope, encode_task
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_task
 from quorate.executor import encode_arguments
 from quorate.outbox import Outbox
 from tests.integration.standalone_executor.typed_handlers import (

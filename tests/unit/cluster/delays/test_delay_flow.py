@@ -6,10 +6,10 @@ import pytest
 
 from quorate.cluster.engine.delay.delay_flow import DelayFlow, Move, Pause, Resume, Routes, TierPartition, TierRecord
 from quorate.cluster.kafka.consuming.log_watch import LogWatch
-from quorate.cluster.values.delayed_record import Delayed, encode_delayed, replacement_of
-from quorate.cluster.values.envelope import encode_key, encode_task
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.envelope import encode_key, encode_task
+from quorate.cluster.values.log.queues import QueueId
 
 pytestmark = pytest.mark.unit
 

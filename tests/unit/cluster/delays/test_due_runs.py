@@ -6,7 +6,7 @@ import pytest
 
 from quorate.cluster.engine.delay.delay_flow import MovingRecord, TierPartition
 from quorate.cluster.engine.delay.due_runs import GIVEN_UP_AFTER_S, SHARED_S, DueRuns
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 
 pytestmark = pytest.mark.unit
 

@@ -9,12 +9,12 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 from quorate.cluster.engine.delay.clock_watch import ClockWatch
-from quorate.cluster.values.delay_tiers import DUE_MAX_S
-from quorate.cluster.values.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.errors import RecordError, Refused
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
+from quorate.cluster.values.log.delay_tiers import DUE_MAX_S
+from quorate.cluster.values.log.topics import DUE, QUEUES
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.values.timing import Times, WhenDue, read_moment, times_of, wall_ms
-from quorate.cluster.values.topics import DUE, QUEUES
 
 pytestmark = pytest.mark.unit
 

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.cluster.engine.load.admission import Admission
 from quorate.cluster.engine.load.backlog_counts import STAND_IN_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
-from quorate.cluster.values.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
+from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
 
 pytestmark = pytest.mark.unit
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import pytest
 
 from quorate.cluster.engine.dispatch.dispatcher import LOWER_SHARE, Dispatcher
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.workers import Capacity
 
 pytestmark = pytest.mark.unit

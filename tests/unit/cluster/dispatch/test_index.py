@@ -10,11 +10,11 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from quorate.cluster.engine.dispatch.index import Index
 from quorate.cluster.engine.dispatch.instructions import Deliver, Vanished
 from quorate.cluster.engine.dispatch.partition import CHECKPOINT_EVERY_S
-from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.log_events import Fetched, Opened, Progress, Reread, Scanned
-from quorate.cluster.values.log_record import header_of
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.log_events import Fetched, Opened, Progress, Reread, Scanned
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.one_node import PARTITION, OneNode, only
 

@@ -22,9 +22,9 @@ from quorate.cluster.engine.dispatch.loan_messages import (
     decode_message,
     encode_message,
 )
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.log_events import Closed, Leaving, Progress
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.log_events import Closed, Leaving, Progress
+from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import PARTITION, OneNode, only
 

@@ -11,7 +11,7 @@ from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, 
 from quorate.cluster.engine.tables.limits import LimitsState, changed
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.engine.tables.renames import Rename, new_name, refuse_rename, renames_of
-from quorate.cluster.values.envelope import GUARANTEE, Envelope, decode_envelope
+from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, decode_envelope
 
 pytestmark = pytest.mark.unit
 

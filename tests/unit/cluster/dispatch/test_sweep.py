@@ -7,10 +7,10 @@ import pytest
 from quorate.cluster.engine.dispatch.instructions import Copy, Deliver, Discard
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.values.envelope import decode_envelope
-from quorate.cluster.values.log_events import Fetched, Progress, Reread
-from quorate.cluster.values.log_record import decode_logged
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.log_record import decode_logged
+from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
+from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, only
 

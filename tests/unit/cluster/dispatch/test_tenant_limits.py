@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.engine.dispatch.tenant_limits import SUBJECTS_MAX, TURN_S, TenantLimits, subject_of
-from quorate.cluster.values.queues import QueueId
+from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share, ShareRow, operations
 from tests.ledger_driver import Driver
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgpack
 import pytest
 
-from quorate.cluster.values.dead_record import (
+from quorate.cluster.values.formats.dead_record import (
     ATTEMPTS_MAX,
     REASON_CHARACTERS_MAX,
     Attempt,

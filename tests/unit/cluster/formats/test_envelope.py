@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from quorate.cluster.values.envelope import (
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import (
     EXPIRES,
     KEY_MAX,
     KIND_CHARACTERS_MAX,
@@ -23,7 +24,6 @@ from quorate.cluster.values.envelope import (
     encode_envelope,
     encode_key,
 )
-from quorate.cluster.values.errors import RecordError
 
 pytestmark = pytest.mark.unit
 
@@ -149,7 +149,7 @@ def test_a_task_over_the_size_limit_is_refused_with_both_numbers() -> None:
 
 def test_the_separator_of_records_is_another_one_in_each_process() -> None:
     """Also where Python's own hashes are the same."""
-    tell = [sys.executable, "-c", "from quorate.cluster.values.separator import SEPARATOR; print(SEPARATOR)"]
+    tell = [sys.executable, "-c", "from quorate.cluster.values.formats.separator import SEPARATOR; print(SEPARATOR)"]
     told = {
         subprocess.run(tell, env={**os.environ, "PYTHONHASHSEED": "0"}, capture_output=True, check=True).stdout
         for _ in range(2)

@@ -9,7 +9,8 @@ import msgpack
 import pytest
 from pyroaring import BitMap64
 
-from quorate.cluster.values.checkpoint import (
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.checkpoint import (
     Checkpoint,
     OpenOffsets,
     Pointer,
@@ -17,12 +18,17 @@ from quorate.cluster.values.checkpoint import (
     find_checkpoint,
     parse_pointer,
 )
-from quorate.cluster.values.envelope import Envelope, encode_envelope
-from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.legacy_topics import lane_topic
-from quorate.cluster.values.log_record import RecordGroup, decode_logged, group_records, header_of, is_checkpoint
-from quorate.cluster.values.queues import UNREADABLE, QueueId
-from quorate.executor.payload import CallShape
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.values.formats.log_record import (
+    RecordGroup,
+    decode_logged,
+    group_records,
+    header_of,
+    is_checkpoint,
+)
+from quorate.cluster.values.log.legacy_topics import lane_topic
+from quorate.cluster.values.log.queues import UNREADABLE, QueueId
+from quorate.executor.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit
 

@@ -3,7 +3,7 @@ import pytest
 
 from quorate.cluster.engine.members.takeover import token_of, why_no_takeover
 from quorate.cluster.node.topics.ledger_rebuild import covering_ranges
-from quorate.cluster.values.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
+from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
 PRODUCTION = Owner("3fa85f6457174562", "n1", 5, 0, nodes=("a:1", "b:1", "c:1"))
 OF_0_2 = Owner("3fa85f6457174562", "a-1", 5, 0)

@@ -9,15 +9,15 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.kafka_access import KafkaAccess
-from quorate.cluster.values.kafka_properties import (
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_properties import (
     REFUSED,
     kafka_access,
     overlaid,
     properties_of_environment,
     read_properties_file,
 )
+from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 
 pytestmark = pytest.mark.unit

@@ -8,9 +8,9 @@ from collections import Counter
 import pytest
 
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, TOGETHER, keys_together, partition_of
-from quorate.cluster.values.envelope import encode_key
-from quorate.cluster.values.legacy_topics import lane_topic
-from quorate.cluster.values.topics import LANES, tasks_topic
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.legacy_topics import lane_topic
+from quorate.cluster.values.log.topics import LANES, tasks_topic
 
 pytestmark = pytest.mark.unit
 

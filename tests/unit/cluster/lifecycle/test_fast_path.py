@@ -27,9 +27,9 @@ from quorate.cluster.engine.life.fast_path_events import (
     StoreResults,
     Undecodable,
 )
-from quorate.cluster.values.envelope import Columns, Envelope, encode_envelope
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RecordPlace
+from quorate.cluster.values.formats.envelope import Columns, Envelope, encode_envelope
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordPlace
 from quorate.executor import Level, Task
 
 pytestmark = pytest.mark.unit

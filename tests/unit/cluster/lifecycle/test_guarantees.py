@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.values.envelope import GUARANTEE
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import GUARANTEE
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.executor import CheckTerms, Guarantee, Handler
 

@@ -13,9 +13,9 @@ from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
-from quorate.cluster.values.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.queues import QueueId
-from quorate.cluster.values.records import RawRecords, RecordPlace
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordPlace
 from quorate.consensus import Claim, ClaimState
 from quorate.executor import CheckTerms, Guarantee, Handler
 

@@ -13,10 +13,10 @@ from quorate.cluster.engine.life.retry_record import (
     last_traceback,
     with_tenant,
 )
-from quorate.cluster.values.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
-from quorate.cluster.values.delayed_record import Delayed, decode_delayed, encode_delayed
-from quorate.cluster.values.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
 from quorate.executor import Fault, Handler, Outcome, Retry, Status
 from quorate.executor.retries import fault_of
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.node.flow.run_notes import BURST, KEPT_A_SECOND, RunNotes
-from quorate.cluster.values.envelope import Envelope, encode_envelope
-from quorate.cluster.values.history_block import EndedRun, RunState
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.values.formats.history_block import EndedRun, RunState
 
 pytestmark = pytest.mark.unit
 

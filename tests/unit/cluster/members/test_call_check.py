@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.engine.members.call_check import refuse_call
-from quorate.executor.payload import CallShape
+from quorate.executor.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit
 

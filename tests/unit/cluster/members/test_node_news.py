@@ -15,7 +15,7 @@ from quorate.cluster.engine.members.node_news import (
     decode_news,
     encode_news,
 )
-from quorate.cluster.values.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
 
 pytestmark = pytest.mark.unit

@@ -9,9 +9,16 @@ import pytest
 
 from quorate.cluster.engine.outcomes.dead_search import HISTORY, DeadSearch, starts
 from quorate.cluster.engine.outcomes.settled_dead import PLACES_MAX, SettledDead
-from quorate.cluster.values.dead_record import Attempt, Settlement, Verb, decode_dead, encode_dead, encode_settlement
-from quorate.cluster.values.envelope import RETRY_OF, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.records import StoredRecord, parse_place
+from quorate.cluster.values.formats.dead_record import (
+    Attempt,
+    Settlement,
+    Verb,
+    decode_dead,
+    encode_dead,
+    encode_settlement,
+)
+from quorate.cluster.values.formats.envelope import RETRY_OF, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.views import AttemptView, DeadFilter
 
 pytestmark = pytest.mark.unit

@@ -8,8 +8,8 @@ import pytest
 
 from quorate.cluster.engine.outcomes.history_search import LATE_MS, HistorySearch, parse_cursor
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.history_block import EndedRun, encode_block
-from quorate.cluster.values.records import StoredRecord
+from quorate.cluster.values.formats.history_block import EndedRun, encode_block
+from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import TaskFilter
 
 pytestmark = pytest.mark.unit

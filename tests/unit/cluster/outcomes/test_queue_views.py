@@ -24,8 +24,8 @@ from quorate.cluster.engine.outcomes.unfinished_pages import (
 from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
-from quorate.cluster.values.legacy_topics import legacy_topics
-from quorate.cluster.values.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import Context, decode_arguments
 from quorate.testing import MemoryClient

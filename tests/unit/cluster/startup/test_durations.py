@@ -11,7 +11,7 @@ from typer.main import get_command
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.values.durations import parse_duration
+from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 
 pytestmark = pytest.mark.unit

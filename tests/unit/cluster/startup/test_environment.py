@@ -1,6 +1,6 @@
 import pytest
 
-from quorate.cluster.values.environment import without_effect
+from quorate.cluster.values.configuration.environment import without_effect
 
 pytestmark = pytest.mark.unit
 

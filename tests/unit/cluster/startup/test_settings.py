@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.values.addresses import bound_address
+from quorate.cluster.values.configuration.addresses import bound_address
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import read_settings
 

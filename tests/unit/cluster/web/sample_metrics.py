@@ -9,7 +9,7 @@ from typing import Any
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
-from quorate.cluster.values.topics import DELAYED, LANES, PARKED
+from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
     BacklogView,
     HandlerRunsView,

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from quorate.cluster.values.api_roles import Role
+from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.web.feeds import Feeds, Part
 from quorate.cluster.web.page_access import Visitor
 from quorate.cluster.web.snapshots import Json

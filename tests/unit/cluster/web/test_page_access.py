@@ -6,7 +6,7 @@ from http.cookies import SimpleCookie
 
 import pytest
 
-from quorate.cluster.values.api_roles import Caller, Role
+from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.web.page_access import PageAccess, Refusal, Visitor, is_https
 
 pytestmark = pytest.mark.unit

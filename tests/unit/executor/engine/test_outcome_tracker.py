@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.executor.encoding.payload import encode_value
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.owner_commands import STOPPED
-from quorate.executor.payload import encode_value
 from quorate.executor.pools.instructions import Send, Start
 from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler

@@ -17,11 +17,11 @@ from hypothesis import strategies as st
 from quorate import PayloadError, TaskState, TaskStatus, new_task, testing
 from quorate.cluster.rpc import mirror, wire
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.values.envelope import decode_envelope, encode_task
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_task
 from quorate.cluster.values.schedule import Schedule
 from quorate.executor import decode_value, encode_arguments, encode_value
-from quorate.executor.payload import CallShape, call_shape
-from quorate.executor.time_zones import join_zones
+from quorate.executor.encoding.payload import CallShape, call_shape
+from quorate.executor.encoding.time_zones import join_zones
 from tests.chaos.versioned_node import unpack_release
 
 pytestmark = pytest.mark.unit

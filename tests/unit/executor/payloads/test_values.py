@@ -18,7 +18,7 @@ import pytest
 from pydantic import BaseModel
 
 from quorate.executor import PayloadError, decode_value, encode_arguments, encode_value
-from quorate.executor.payload import decode_call
+from quorate.executor.encoding.payload import decode_call
 from quorate.executor.typed_values.conversion import convert
 
 pytestmark = pytest.mark.unit

@@ -6,7 +6,7 @@ import tempfile
 
 import pytest
 
-from quorate.executor.linux_calls import memory_file, pidfd_open
+from quorate.executor.system.linux_calls import memory_file, pidfd_open
 from quorate.executor.worker_process.reporting.meter import rss_bytes
 
 pytestmark = pytest.mark.unit

@@ -1,6 +1,0 @@
-"""The task of `bench.balance`. Its lane gives each running task a worker process of its own."""
-
-from bench.work import occupy
-from quorate.executor import handler
-
-handler(lane="cpu-long")(occupy)

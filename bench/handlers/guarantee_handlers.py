@@ -1,0 +1,91 @@
+"""Handlers for the guarantee, recovery and failover benchmarks, in exactly-once and at-least-once variants.
+
+A task's effect is a record in a file, with its key and the time. A check looks the key up in that file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from pathlib import Path
+
+from bench.handlers.work import burn, note_start
+from bench.harness.moments import Event, note, read_moments
+from quorate.executor import Context, checks, handler
+
+CHECK_S = 0.001
+WORK_S = 0.002
+FOREVER_S = 3_600.0
+SETTLE_S = 0.5  # time for the last write of a killed process to reach the file
+
+
+def leave(file: str, key: int) -> None:
+    note(file, Event.RAN, key)
+
+
+def read_left(file: Path) -> list[tuple[int, float]]:
+    """Return (key, monotonic seconds) for each effect, in the order of writing."""
+    return [(moment.number, moment.at_ns / 1e9) for moment in read_moments(file)]
+
+
+@handler(lane="cpu-short")
+def leave_run(file: str, context: Context) -> None:
+    leave(file, context.key)
+
+
+def _never_happened() -> bool:
+    """Report that the effect has not happened, because a no-op task has none."""
+    return False
+
+
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_never_happened, is_fencing=True))
+def noop_once() -> None:
+    return None
+
+
+@handler(lane="cpu-short")
+def start_repeatable(submitted_ns: int, file: str) -> None:
+    note_start(submitted_ns, file)
+
+
+def _not_started(submitted_ns: int, file: str) -> bool:
+    return False
+
+
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_not_started, is_fencing=True))
+def start_once(submitted_ns: int, file: str) -> None:
+    note_start(submitted_ns, file)
+
+
+def _has_passed(gate: str, asked: str, context: Context) -> bool:
+    """Record the time of this check, take 1 ms, and report that the effect has not happened."""
+    leave(asked, context.key)
+    time.sleep(CHECK_S)
+    return False
+
+
+@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(_has_passed, is_fencing=True))
+async def held_at_gate(gate: str, asked: str) -> None:
+    """Hold a claim until the node dies, unless the file `gate` exists when the task starts."""
+    if not os.path.exists(gate):
+        await asyncio.sleep(FOREVER_S)
+
+
+def _work(file: str, key: int) -> None:
+    burn(WORK_S)
+    leave(file, key)
+
+
+def _is_left(file: str, context: Context) -> bool:
+    return any(key == context.key for key, _ in read_left(Path(file)))
+
+
+@handler(lane="cpu-short")
+def work_repeatable(file: str, context: Context) -> None:
+    _work(file, context.key)
+
+
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_is_left, settle_s=SETTLE_S))
+def work_once(file: str, context: Context) -> None:
+    _work(file, context.key)

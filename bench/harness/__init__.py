@@ -1,0 +1,1 @@
+"""Clusters, load generators and reporting that several benchmarks share."""

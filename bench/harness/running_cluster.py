@@ -1,0 +1,72 @@
+"""Starts a new local cluster for one measurement."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from bench.harness.backlog import fresh_prefix
+from quorate.cluster.client.client import Client
+from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.values.errors import QuorateError
+
+FLOOD_HANDLERS = ("bench.handlers.flood_handlers",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Running:
+    """A running cluster. `client` connects to all nodes, and `nodes` has their descriptions from `quorate up`."""
+
+    cluster: LocalCluster
+    client: Client
+    nodes: Sequence[dict[str, Any]]
+    prefix: str
+
+
+@contextlib.contextmanager
+def running_cluster(
+    directory: Path,
+    handlers: Sequence[str],
+    kafka: str | None,
+    *,
+    nodes: int = 3,
+    workers: int = 2,
+    prefix: str = "",
+    web: bool = False,
+    voters: int = 0,
+    workers_by_node: Sequence[int] = (),
+    environment: Mapping[str, str] | None = None,
+    prepare: Callable[[Sequence[dict[str, Any]]], None] | None = None,
+) -> Iterator[Running]:
+    """Start a cluster in the new `directory`, which is removed afterwards.
+
+    `prepare` receives the nodes' descriptions before they start, and `environment` is added to that of every node. The
+    other arguments are those of `LocalCluster`. By default the cluster gets a new topic prefix.
+    """
+    prefix = prefix or fresh_prefix()
+    cluster = LocalCluster(
+        directory,
+        nodes,
+        handlers,
+        kafka=kafka,
+        workers=workers,
+        prefix=prefix,
+        web=web,
+        voters=voters,
+        workers_by_node=workers_by_node,
+        environment=lambda _: environment or {},
+    )
+    try:
+        if prepare is not None:
+            prepare(cluster.plan()["nodes"])
+        up = cluster.up()["nodes"]
+        with Client(",".join(str(node["api"]) for node in up)) as client:
+            yield Running(cluster=cluster, client=client, nodes=up, prefix=prefix)
+    finally:
+        with contextlib.suppress(QuorateError):
+            cluster.down()
+        shutil.rmtree(directory, ignore_errors=True)

@@ -1,0 +1,1 @@
+"""Draws benchmark results as charts."""

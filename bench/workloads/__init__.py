@@ -1,0 +1,1 @@
+"""Individual measurements that a benchmark combines into its report."""

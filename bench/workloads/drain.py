@@ -1,0 +1,92 @@
+"""Measure how fast real nodes run a backlog. This is the part of `bench.noop` that needs a cluster.
+
+The backlog is written in one Kafka transaction, so the nodes see all of it appear together. A pause would not do: nodes
+index and cache paused tasks, and that work would go unmeasured. The clock runs from the first executed key to the last,
+as one node reports them. Polling costs that node some time, and the last report can be one poll late.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import psutil
+
+from bench.harness.backlog import HANDLER, fill, task_record
+from bench.harness.running_cluster import Running, running_cluster
+from quorate.cluster.client.client import Client
+from quorate.cluster.values.log.queues import QueueId
+
+HANDLERS = ("bench.handlers.noop_handlers",)
+LANE = "cpu-short"
+LOOK_EVERY_S = 0.05
+STANDS_STILL_S = 20.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Drained:
+    """The result of running a backlog. `cpu_us_per_task` covers the nodes and their workers, but not the broker."""
+
+    tasks_per_s: float
+    cpu_us_per_task: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Queue:
+    """A backlog and its cluster. `workers` is per node. `handler` takes no arguments and is declared in `LANE`."""
+
+    nodes: int
+    workers: int
+    tasks: int
+    modules: Sequence[str] = HANDLERS
+    handler: str = HANDLER
+
+
+def drain(kafka: str, directory: Path, queue: Queue) -> Drained:
+    """Run the backlog on a new cluster and measure it. `directory` must be new."""
+    with (
+        running_cluster(directory, queue.modules, kafka, nodes=queue.nodes, workers=queue.workers) as running,
+        Client(str(running.nodes[0]["api"])) as first,
+    ):
+        first.nodes()  # connect before the tasks appear
+        fill_lane(running, kafka, queue.tasks, handler=queue.handler)
+        return _follow(first, queue.tasks, with_children([int(node["pid"]) for node in running.nodes]))
+
+
+def fill_lane(running: Running, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:
+    """Store `tasks` tasks without arguments. The nodes start on them when this returns."""
+    record = task_record(QueueId(handler, lane=LANE))
+    fill(kafka, running.prefix, running.client.reserve(tasks), record, is_atomic=True)
+
+
+def _follow(client: Client, tasks: int, processes: list[psutil.Process]) -> Drained:
+    first: tuple[float, int, float] | None = None
+    seen, seen_at = 0, time.monotonic()
+    start = seen_at, 0, processor_s(processes)  # used if a tiny backlog is finished between two polls
+    while seen < tasks:
+        (view,) = client.nodes()
+        now = time.monotonic()
+        if view.executed > seen:
+            seen, seen_at = view.executed, now
+            if first is None and seen < tasks:
+                first = now, seen, processor_s(processes)
+        elif now - seen_at > STANDS_STILL_S:
+            raise RuntimeError(f"no task ran for {STANDS_STILL_S:g} s; {tasks - seen} were left")
+        time.sleep(LOOK_EVERY_S)
+    at, before, cpu_s = first or start
+    return Drained(
+        tasks_per_s=(seen - before) / (seen_at - at),
+        cpu_us_per_task=(processor_s(processes) - cpu_s) * 1e6 / (seen - before),
+    )
+
+
+def with_children(pids: list[int]) -> list[psutil.Process]:
+    nodes = [psutil.Process(pid) for pid in pids]
+    return [*nodes, *(child for node in nodes for child in node.children(recursive=True))]
+
+
+def processor_s(processes: list[psutil.Process]) -> float:
+    times = [process.cpu_times() for process in processes if process.is_running()]
+    return float(sum(each.user + each.system for each in times))

@@ -1,0 +1,84 @@
+"""Evaluates how a flood of long tasks affects short tasks, from the handlers' records (pure).
+
+A wait runs from the submit call to the start of the handler. The progress of long tasks includes fractions of running
+tasks, so that windows of a few seconds can be compared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from bench.harness.moments import Event, Moment
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Flood:
+    """One run. Times in seconds since just before the flood was submitted."""
+
+    shorts: Sequence[tuple[float, float]]  # (submit time, wait), ordered by submit time
+    longs: Sequence[tuple[float, float | None]]  # (start, end), where the end is None if the task is unfinished
+    longs_submitted: int
+    not_started: int  # short tasks that never started; their wait is counted until the end of the run
+    ended: float  # end of the run; later events are ignored
+
+    def waits_s(self, since: float = 0.0) -> list[float]:
+        """Return the sorted waits of the short tasks that were submitted at or after `since`."""
+        return sorted(wait for submitted, wait in self.shorts if submitted >= since)
+
+    @property
+    def long_done_at(self) -> float | None:
+        """When the last long task finished, or None if any is unfinished."""
+        ends = [end for _, end in self.longs if end is not None]
+        return max(ends) if ends and len(ends) >= self.longs_submitted else None
+
+
+def read_flood(moments: Iterable[Moment], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int) -> Flood:
+    """Build a run from the short tasks' submit times and the number of long tasks. Only first starts count."""
+    first: dict[tuple[Event, int], int] = {}
+    for moment in moments:
+        if moment.at_ns <= ended_ns:
+            first.setdefault((moment.event, moment.number), moment.at_ns)
+
+    def since_ns(at_ns: int) -> float:
+        return (at_ns - began_ns) / 1e9
+
+    ends = {number: since_ns(at_ns) for (event, number), at_ns in first.items() if event is Event.LONG_ENDED}
+    return Flood(
+        shorts=[
+            (since_ns(number), (first.get((Event.SHORT_STARTED, number), ended_ns) - number) / 1e9)
+            for number in sorted(shorts)
+        ],
+        longs=sorted(
+            (since_ns(at_ns), ends.get(number))
+            for (event, number), at_ns in first.items()
+            if event is Event.LONG_STARTED
+        ),
+        longs_submitted=longs,
+        not_started=sum((Event.SHORT_STARTED, number) not in first for number in shorts),
+        ended=since_ns(ended_ns),
+    )
+
+
+def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
+    """Return how many long tasks were completed by `until`, including fractions of those still running.
+
+    An unfinished task is assumed to take the mean time of the finished ones, but at least `typical_s`.
+    """
+    lasted = [end - start for start, end in flood.longs if end is not None]
+    whole_s = max(typical_s, sum(lasted) / len(lasted) if lasted else 0.0)
+    work = 0.0
+    for start, end in flood.longs:
+        if end is not None and end <= until:
+            work += 1.0
+        elif start < until:
+            share_s = whole_s if end is None else max(whole_s, end - start)
+            work += min(1.0, (until - start) / share_s)
+    return work
+
+
+def throughput_kept(flood: Flood, alone: Flood, *, typical_s: float) -> float:
+    """Return the long tasks' throughput with short tasks, relative to that without, while both runs had work left."""
+    ends = [flood.ended, alone.ended, flood.long_done_at, alone.long_done_at]
+    until = min(end for end in ends if end is not None)
+    return long_work(flood, until, typical_s=typical_s) / long_work(alone, until, typical_s=typical_s)

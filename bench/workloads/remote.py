@@ -1,0 +1,79 @@
+"""Runs no-op tasks in a remote worker or an HTTP service, each a separate process on this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from bench.workloads.alone import Alone, alone
+from quorate.executor import Lane, of_services
+
+READY_S = 30.0
+SLOTS = 8
+ANSWER = b"HTTP/1.1 204 No Content\r\n\r\n"
+END_OF_HEAD = b"\r\n\r\n"
+
+
+@contextmanager
+def grpc_worker(workers: int) -> Iterator[Alone]:
+    """Yield an executor that is served by one `quorate worker` process."""
+    started = Alone(Lane.CPU_SHORT, workers=workers)
+    node = f"127.0.0.1:{started.executor.listen('127.0.0.1:0')}"
+    command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--slots", str(SLOTS)]
+    worker = subprocess.Popen([*command, "--handlers", "bench.handlers.noop_handlers"], stdout=subprocess.DEVNULL)
+    try:
+        end_s = time.monotonic() + READY_S
+        while "noop" not in started.executor.handlers:
+            if time.monotonic() > end_s:
+                raise RuntimeError(f"the worker did not come within {READY_S:g} s")
+            time.sleep(0.01)
+        yield started
+    finally:
+        worker.terminate()
+        worker.wait()
+        started.executor.stop()
+
+
+@contextmanager
+def http_service(workers: int) -> Iterator[Alone]:
+    """Yield an executor whose handler is an HTTP service that responds immediately."""
+    service = subprocess.Popen([sys.executable, "-m", "bench.workloads.remote"], stdout=subprocess.PIPE, text=True)
+    try:
+        assert service.stdout is not None
+        port = int(service.stdout.readline())
+        with alone(Lane.IO_SHORT, of_services([f"noop=http://127.0.0.1:{port}/noop"]), workers=workers) as started:
+            yield started
+    finally:
+        service.terminate()
+        service.wait()
+
+
+class _Service(asyncio.Protocol):
+    """A minimal HTTP server for this benchmark's requests, which have a body of two bytes."""
+
+    def __init__(self) -> None:
+        self._unread = b""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self._unread += data
+        _, end, body = self._unread.partition(END_OF_HEAD)
+        if end and len(body) >= 2:
+            self._unread = b""
+            self._transport.write(ANSWER)  # type: ignore[attr-defined]
+
+
+async def _serve() -> None:
+    server = await asyncio.get_running_loop().create_server(_Service, "127.0.0.1", 0)
+    print(server.sockets[0].getsockname()[1], flush=True)
+    await server.serve_forever()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve())

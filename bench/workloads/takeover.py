@@ -1,0 +1,92 @@
+"""Kill a node that holds many claims, and measure when the others start to check its tasks and when they finish them.
+
+A node claims only tasks that it can start, so the tasks are coroutines that never end. Two of the three nodes are
+drained while the third starts them all. Then the two are resumed and the third is killed. Each of its tasks is checked,
+which takes 1 ms and finds no effect, and is run again. This time it ends immediately.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench.handlers.guarantee_handlers import read_left
+from bench.harness.running_cluster import running_cluster
+from quorate.cluster.client.client import Client
+from quorate.cluster.values.views import DrainState, NodeView
+
+HANDLERS = ("bench.handlers.guarantee_handlers",)
+CLAIMS = 1_000
+LOOP_TASKS = 1_024  # the highest limit that a node accepts
+LOOK_EVERY_S = 0.05
+HELD_WITHIN_S = 60.0
+DONE_WITHIN_S = 120.0
+HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Takeover:
+    """The result of a takeover, in seconds since the kill: `starts_s` to the first check, `done_s` to the last mark."""
+
+    claims: int  # held by the killed node
+    starts_s: float
+    done_s: float
+    checked: int
+
+
+def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = False, prefix: str = "") -> Takeover:
+    """Measure one takeover. `directory` must be new; `prefix` defaults to a new one."""
+    gate, asked = directory / "gate", directory / "asked"
+    with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
+        client = running.client
+        client.set_limit("loop-tasks", LOOP_TASKS)
+        # No warm-up: once a task has finished, the handler gets an adaptive concurrency limit that starts at 16.
+        views = client.nodes()
+        victim = next(view for view in views if view.is_leader == kill_leader)
+        others = [view for view in views if view is not victim]
+        with Client(victim.api) as doomed, Client(",".join(view.api for view in others)) as survivors:
+            for view in others:
+                doomed.pause(f"node:{view.peer}")
+            await_nodes(survivors, lambda view: view.drain == DrainState.DONE, "drained")
+            doomed.submit_many("held_at_gate", [(str(gate), str(asked))] * claims)
+            await_nodes(doomed, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks")
+            for view in others:
+                doomed.resume(f"node:{view.peer}")
+            await_nodes(survivors, lambda view: view.ready and not view.drain, "resumed")
+            time.sleep(HANDOVER_S)
+            gate.touch()  # not earlier: a task counts as running shortly before its handler starts
+            killed_at = time.monotonic()
+            running.cluster.kill(victim.name)
+            done_at = await_executed(survivors, claims)
+    moments = [at for _, at in read_left(asked) if at >= killed_at]
+    if not moments:
+        raise RuntimeError(f"none of {claims} claims of the killed node was checked")
+    return Takeover(
+        claims=claims,
+        starts_s=min(moments) - killed_at,
+        done_s=done_at - killed_at,
+        checked=len({key for key, at in read_left(asked) if at >= killed_at}),
+    )
+
+
+def await_nodes(client: Client, condition: Callable[[NodeView], bool], state: str) -> None:
+    """Wait until all nodes of `client` meet `condition`. `state` names it in the error message."""
+    deadline = time.monotonic() + HELD_WITHIN_S
+    while not all(map(condition, client.nodes())):
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"a node was not {state} within {HELD_WITHIN_S:g} s")
+        time.sleep(LOOK_EVERY_S)
+
+
+def await_executed(client: Client, wanted: int) -> float:
+    """Return the monotonic time at which a node first reported `wanted` executed keys."""
+    deadline = time.monotonic() + DONE_WITHIN_S
+    while time.monotonic() < deadline:
+        executed = max((view.executed for view in client.nodes()), default=0)
+        now = time.monotonic()
+        if executed >= wanted:
+            return now
+        time.sleep(LOOK_EVERY_S)
+    raise RuntimeError(f"{wanted - executed} tasks were not executed within {DONE_WITHIN_S:g} s")

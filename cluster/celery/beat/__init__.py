@@ -1,0 +1,1 @@
+"""Translates Celery beat entries into cluster schedules."""

@@ -1,0 +1,58 @@
+"""Translates a `PeriodicTask` row of django-celery-beat into a schedule (pure).
+
+A row that fires once becomes a one-time schedule. So does the first firing of a row with a `start_time`, after which
+the row has a `last_run_at` and becomes a recurring schedule.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from quorate.cluster.celery.beat.schedules import Entry, schedule_of
+from quorate.cluster.engine.schedules.fire_times import FireTimes
+from quorate.cluster.engine.schedules.schedule_check import checked
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.schedule import Schedule
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Row:
+    """An enabled row, with time zones on all times. `entry.when` is a `crontab`, a `timedelta` or a `datetime`."""
+
+    entry: Entry
+    zone: str
+    changed: datetime
+    start_time: datetime | None = None
+    last_run_at: datetime | None = None
+    is_one_off: bool = False
+
+
+def schedule_for(row: Row, prefix: str) -> Schedule:
+    """Return the row's schedule, in the normal form in which the cluster stores it. Raises `Refused`."""
+    entry, start = row.entry, row.start_time
+    if isinstance(entry.when, datetime):
+        once = replace(entry, when=1)  # any interval, since only the other fields are kept
+        return _at(schedule_of(once, prefix, row.zone), _ms(max(entry.when, start or entry.when)))
+    recurring = checked(schedule_of(entry, prefix, row.zone))
+    if start is not None and (row.last_run_at is None or row.last_run_at < start):
+        return _at(recurring, _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1))
+    if row.is_one_off:
+        return _at(recurring, _first_after(recurring, _ms(row.changed)))
+    return recurring
+
+
+def _first_after(schedule: Schedule, time_ms: int) -> int:
+    times = FireTimes(cron=schedule.cron, every_ms=schedule.every_ms, zone=schedule.zone, added_ms=time_ms)
+    if (first := next(times.after(time_ms), None)) is None:
+        raise Refused(f"schedule {schedule.name!r} never fires")
+    return first
+
+
+def _at(schedule: Schedule, time_ms: int) -> Schedule:
+    return checked(replace(schedule, cron="", every_ms=0, at_ms=time_ms))
+
+
+def _ms(moment: datetime) -> int:
+    return math.ceil(moment.timestamp() * 1000)

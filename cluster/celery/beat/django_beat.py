@@ -1,0 +1,207 @@
+"""Keeps the cluster's schedules equal to the rows of django-celery-beat (shell). Imports Django only if in use.
+
+The cluster fires each schedule itself, so the database is not needed for a firing. A task that runs every few seconds
+copies changed rows to the cluster and records firings in the rows. Only that task does so, and its runs never overlap,
+because two concurrent copies could add a one-time schedule again after it has fired.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from dataclasses import fields
+from datetime import UTC, datetime, timedelta
+from importlib import import_module
+from typing import Any
+
+from quorate.cluster.celery import alias
+from quorate.cluster.celery.beat.beat_rows import Row, schedule_for
+from quorate.cluster.celery.beat.schedules import Entry, crontab, prefix_of, when
+from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
+from quorate.cluster.celery.publishing.submits import Application
+from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.views import ScheduleView
+from quorate.executor import encode_arguments, handler
+
+SYNC_S = 5  # as often as Celery's DatabaseScheduler looks for changes
+SYNC_TIMEOUT_S = 60.0
+ROWS = "db:"  # follows the application's prefix in the schedule names of rows
+NAME_CHARS = 120  # of a row's name, so that the schedule's name stays within its limit
+BUILT_IN = "celery."  # Celery's own tasks, such as celery.backend_cleanup, have nothing to do here
+NEEDS_ALIAS = f"django-celery-beat needs the import alias; {alias.HOW}"
+OTHER_SCHEDULER = "use beat_schedule, or the DatabaseScheduler of django-celery-beat"
+
+_log = logging.getLogger("celery.beat")
+
+
+def is_configured(app: Application) -> bool:
+    """Return whether the setting `beat_scheduler` names django-celery-beat."""
+    scheduler = str(app.conf.get("beat_scheduler"))
+    return scheduler == "django" or scheduler.startswith("django_celery_beat.")
+
+
+def is_used(app: Application) -> bool:
+    """Return whether the application keeps its schedules in django-celery-beat. Warns if the setting is ignored."""
+    if is_configured(app) and alias.is_installed():
+        return True
+    if app.conf.get("beat_scheduler"):
+        tell(f"the setting beat_scheduler is ignored: {NEEDS_ALIAS if is_configured(app) else OTHER_SCHEDULER}")
+    return False
+
+
+class DatabaseSchedules:
+    """The schedules that the application `name` keeps in the database. Creating it declares the task that syncs them."""
+
+    def __init__(self, app: Application, name: str) -> None:
+        self._app, self._reported = app, set[tuple[object, str]]()
+        self.prefix = prefix_of(name) + ROWS
+        self.sync_schedule = Schedule(
+            name=f"{prefix_of(name)}django-celery-beat",
+            handler=f"{BUILT_IN}sync_database_schedules.{name}",
+            arguments=encode_arguments((), {}),
+            every_ms=SYNC_S * 1000,
+            overlap="skip",
+            priority="high",
+        )
+        handler(name=self.sync_schedule.handler, guarantee="at-least-once", timeout_s=SYNC_TIMEOUT_S, retry=None)(
+            lambda: self.sync()
+        )
+
+    def store(self, entries: Iterable[Entry], zone: str) -> None:
+        """Write the entries of `beat_schedule` to their rows, as Celery's scheduler does when it starts."""
+        models, dumps = _models(), import_module("kombu.utils.json").dumps
+        for entry in entries:
+            expires = entry.options.get("expire_seconds", entry.options.get("expires"))
+            values = {
+                **dict.fromkeys(("interval", "crontab", "solar", "clocked")),
+                **_stored_when(entry.when, zone),
+                "task": entry.task,
+                "args": dumps(list(entry.args)),
+                "kwargs": dumps(dict(entry.kwargs)),
+                "priority": entry.options.get("priority"),
+                "expire_seconds": expires.total_seconds() if isinstance(expires, timedelta) else expires,
+            }
+            models.PeriodicTask.objects.update_or_create(name=entry.name, defaults=values)
+
+    def sync(self) -> None:
+        """Update the cluster and the rows. Errors are logged, or an outage would flood the dead-letter queue."""
+        try:
+            self._sync()
+        except (Refused, Unavailable, import_module("django.db").Error) as error:
+            _log.error("The schedules of django-celery-beat were not synchronized: %s", error)
+
+    def _sync(self) -> None:
+        calls = self._app.connection.client.schedules
+        stale = {one.name: one for one in calls.list(coming=0) if one.name.startswith(self.prefix)}
+        rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=BUILT_IN)
+        for row in rows.select_related("interval", "crontab", "clocked"):
+            try:
+                wanted = self._wanted(row, stale.get(self.prefix + _name(row)))
+                if wanted is not None and not _is_same(wanted, stale.get(wanted.name)):
+                    calls.add_made(wanted, replace=True)
+            except (Refused, ValueError, TypeError, OverflowError) as error:  # must not hold up the other rows
+                self._report(row, error)
+            else:
+                stale.pop(wanted.name if wanted else "", None)
+        for name in stale:
+            calls.remove(name)
+
+    def _wanted(self, row: Any, current: ScheduleView | None) -> Schedule | None:
+        """Record a new firing of `current` in the row. Return the row's schedule, or disable a row that has ended."""
+        wanted = schedule_for(self._read(row), self.prefix)
+        changes: dict[str, Any] = {}
+        if current is not None and _has_fired(current, wanted, _aware(row.last_run_at)):
+            row.last_run_at = _for_database(datetime.fromtimestamp(current.last_ms / 1000, UTC))
+            row.total_run_count = max(row.total_run_count + 1, current.fired)
+            changes = {"last_run_at": row.last_run_at, "total_run_count": row.total_run_count}
+            wanted = schedule_for(self._read(row), self.prefix)
+        expires = _aware(row.expires)
+        if (row.one_off and row.total_run_count) or (expires is not None and expires <= datetime.now(UTC)):
+            changes |= {"enabled": False, "last_run_at": None} | ({"total_run_count": 0} if row.one_off else {})
+        # Not `save`, which would undo a concurrent edit and move `date_changed`.
+        if changes and not type(row).objects.filter(pk=row.pk, date_changed=row.date_changed).update(**changes):
+            return current  # the row was edited meanwhile, so the next run decides
+        return None if "enabled" in changes else wanted
+
+    def _read(self, row: Any) -> Row:
+        loads = import_module("kombu.utils.json").loads
+        args, kwargs = loads(row.args or "[]"), loads(row.kwargs or "{}")
+        if not isinstance(args, list) or not isinstance(kwargs, dict):
+            raise Refused("args must be a JSON array, and kwargs a JSON object")
+        if loads(row.headers or "{}"):
+            tell(f"schedule {row.name!r}: the option headers is ignored")
+        stored = dump_call(StoredCall(args, kwargs), is_json=True)
+        options = {"priority": row.priority, "expires": row.expire_seconds}
+        is_zoned = row.crontab is not None and getattr(_settings(), "DJANGO_CELERY_BEAT_TZ_AWARE", True)
+        return Row(
+            entry=Entry(
+                name=_name(row), task=row.task, when=_when(row), args=stored[0], kwargs=stored[1], options=options
+            ),
+            zone=str(row.crontab.timezone if is_zoned else self._app.timezone),
+            changed=_aware(row.date_changed),
+            start_time=_aware(row.start_time),
+            last_run_at=_aware(row.last_run_at),
+            is_one_off=row.one_off,
+        )
+
+    def _report(self, row: Any, error: Exception) -> None:
+        if (row.pk, str(error)) not in self._reported:
+            self._reported.add((row.pk, str(error)))
+            _log.error("The periodic task %r is not scheduled: %s", row.name, error)
+
+
+def _name(row: Any) -> str:
+    """Return a name with the primary key, so that a new row never inherits the firings of a deleted one."""
+    return f"{row.name[:NAME_CHARS]} #{row.pk}"
+
+
+def _when(row: Any) -> object:
+    if row.interval is not None:
+        return timedelta(**{row.interval.period: row.interval.every})
+    if (cron := row.crontab) is not None:
+        return crontab(cron.minute, cron.hour, cron.day_of_week, cron.day_of_month, cron.month_of_year)
+    if row.clocked is not None:
+        return _aware(row.clocked.clocked_time)
+    raise Refused("only interval, crontab and clocked schedules are supported")
+
+
+def _stored_when(given: object, zone: str) -> dict[str, Any]:
+    """Return the schedule field of a row for `given`. Equal schedule rows are shared, but need not be unique."""
+    options, values = when(given, zone), dict[str, Any]()
+    if "cron" in options:
+        names = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
+        field, model = "crontab", _models().CrontabSchedule
+        values.update(zip(names, options["cron"].split(), strict=True), timezone=zone)
+    else:
+        field, model = "interval", _models().IntervalSchedule
+        unit, per_s = ("seconds", 1) if options["every_s"].is_integer() else ("microseconds", 1_000_000)
+        values.update(every=round(options["every_s"] * per_s), period=unit)
+    return {field: model.objects.filter(**values).first() or model.objects.create(**values)}
+
+
+def _has_fired(current: ScheduleView, wanted: Schedule, recorded: datetime | None) -> bool:
+    """Return whether the row's schedule has a new firing. That of a row's earlier one-time schedule does not count."""
+    is_new = current.last_ms not in (0, recorded and round(recorded.timestamp() * 1000))
+    return is_new and wanted.at_ms in (0, current.last_ms)
+
+
+def _is_same(wanted: Schedule, current: ScheduleView | None) -> bool:
+    return all(getattr(current, one.name, None) == getattr(wanted, one.name) for one in fields(Schedule))
+
+
+def _aware(moment: datetime | None) -> Any:
+    return moment and import_module("django_celery_beat.utils").make_aware(moment).astimezone(UTC)
+
+
+def _for_database(moment: datetime) -> Any:
+    return moment if _settings().USE_TZ else import_module("django.utils.timezone").make_naive(moment)
+
+
+def _settings() -> Any:
+    return import_module("django.conf").settings
+
+
+def _models() -> Any:
+    return import_module("django_celery_beat.models")

@@ -1,0 +1,1 @@
+"""Imports an application's modules and declares its tasks as handlers."""

@@ -1,0 +1,85 @@
+"""Turns a function into a Celery task, and the task into a Quorate handler.
+
+The handler is declared again whenever a setting that affects it changes, because most applications load their settings
+late.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.loading.pydantic_tasks import with_models
+from quorate.cluster.celery.loading.task_options import handler_options, mentions_retry
+from quorate.cluster.celery.publishing.submits import Application
+from quorate.cluster.celery.running.worker_run import WorkerRun
+from quorate.cluster.celery.task import Task
+from quorate.executor import Context, handler
+from quorate.executor.handlers.declared_functions import note_function
+
+MAIN = "__main__"
+
+
+def task_name(function: Callable[..., Any], main: str | None) -> str:
+    """Return the name that Celery would choose, such as "shop.tasks.add". In a script, `main` replaces the module."""
+    module = getattr(function, "__module__", None) or MAIN
+    return f"{main or MAIN if module == MAIN else module}.{getattr(function, '__name__', type(function).__name__)}"
+
+
+def task_class(
+    base: type[Task], app: Application, name: str, function: Callable[..., Any], options: Mapping[str, Any]
+) -> type[Task]:
+    """Return the class of one task.
+
+    As in Celery, `run` and all options are class attributes, so `base.__init__` can use them.
+    """
+    run = with_models(function, options) if options.get("pydantic") else function
+    is_bound = bool(options.get("bind"))
+    attributes = {
+        "app": app,
+        "name": name,
+        "run": run if is_bound else staticmethod(run),
+        "can_retry": is_bound or mentions_retry(function),
+        "__doc__": function.__doc__,
+    }
+    return type(base.__name__, (base,), attributes | {key: value for key, value in options.items() if key != "bind"})
+
+
+def initialize(task: Task, kind: type[Task], function: Callable[..., Any]) -> None:
+    """Make `task` a new instance of `kind`, in place, because modules may already refer to it."""
+    task.__class__ = kind
+    vars(task).pop("run", None)  # a wrapper that the previous class installed
+    vars(task).update(
+        __wrapped__=function,
+        __name__=function.__name__,
+        __module__=function.__module__,
+        __qualname__=function.__qualname__,
+    )
+    kind.__init__(task)
+    task.can_retry = task.can_retry or bool(task.autoretry_for)
+
+
+def declare(task: Task, find: Callable[[], Task]) -> None:
+    """Declare the handler of `task`. `find` returns the task that the application has under this name at run time."""
+    found = handler_options(task, task.app.conf.known)
+    for sentence in found.different:
+        tell(sentence)
+    task.may_repeat = found.keywords["guarantee"] == "at-least-once"
+    handler(**found.keywords)(_entry(task, find))
+    note_function(task, task.name, None)  # lets `Client.submit` accept the task object
+
+
+def _entry(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
+    """Return the function that a worker calls. `context` is positional-only, as a task may use that name too."""
+
+    def entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
+        return WorkerRun(find(), context, args, kwargs).run()
+
+    async def awaited_entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
+        return await WorkerRun(find(), context, args, kwargs).run_awaited()
+
+    chosen: Callable[..., Any] = awaited_entry if inspect.iscoroutinefunction(task.run) else entry
+    chosen.__module__, chosen.__qualname__ = "quorate.celery", task.name  # stays the same when declared again
+    return chosen

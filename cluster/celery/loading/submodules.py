@@ -1,0 +1,59 @@
+"""Arranges this package's objects under the module names that Celery uses, such as `celery.utils.log`."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import nullcontext
+from datetime import UTC, datetime, tzinfo
+from functools import cached_property
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+from quorate.cluster.celery import app, canvas, control, current, exceptions, results, shared, states, task
+from quorate.cluster.celery.beat import schedules
+from quorate.cluster.celery.running import logs, request
+from quorate.cluster.celery.signaling import dispatch, signals
+from quorate.cluster.values.errors import Refused
+
+
+class Scheduler:
+    """Exists so that the modules of django-celery-beat can be imported. Creating one raises `Refused`."""
+
+    def __init__(self, *args: object, **kwargs: object) -> None:
+        raise Refused("there is no beat process; call app.sync_schedules(), and the cluster runs the schedules")
+
+
+def maybe_make_aware(moment: datetime, tz: tzinfo | None = None) -> datetime:
+    """Return `moment` with a time zone. A naive datetime is read as UTC and converted to `tz`."""
+    return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC).astimezone(tz or UTC)
+
+
+# Each submodule, parents first: the module whose names it has, and any further names.
+SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
+    "app": (app, {"shared_task": shared.shared_task}),
+    "app.base": (app, {}),
+    "app.control": (control, {}),
+    "app.task": (task, {"Context": request.Request}),
+    "beat": (None, {"Scheduler": Scheduler, "ScheduleEntry": Scheduler}),
+    "canvas": (canvas, {"signature": shared.signature}),
+    "exceptions": (exceptions, {}),
+    "registry": (None, {"tasks": SimpleNamespace(get=current.find_task)}),
+    "result": (results, {"GroupResult": canvas.GroupResult, "allow_join_result": nullcontext}),
+    "schedules": (schedules, {}),
+    "signals": (signals, {}),
+    "states": (states, {}),
+    "utils": (shared, {"cached_property": cached_property, "gen_unique_id": shared.uuid}),
+    "utils.dispatch": (dispatch, {}),
+    "utils.log": (logs, {}),
+    "utils.time": (None, {"maybe_make_aware": maybe_make_aware}),
+}
+
+
+def add_submodules(package: str) -> None:
+    """Make the submodules importable below the module named `package`."""
+    for name, (source, further) in SUBMODULES.items():
+        parent, _, last = f"{package}.{name}".rpartition(".")
+        module = source or ModuleType(f"{package}.{name}")
+        vars(module).update(further)
+        sys.modules[f"{package}.{name}"] = module
+        setattr(sys.modules[parent], last, module)

@@ -1,0 +1,136 @@
+"""Converts arguments and results so that they arrive as they would with Celery's JSON serializer (pure).
+
+Dictionary keys become strings. Values that Celery can send but Quorate's payload format cannot, such as a naive
+datetime, are replaced by tagged dictionaries. Calls and results that need no tag are stored as ordinary payloads, so
+other clients and older nodes can read them.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, time
+from typing import Any, NamedTuple
+
+from quorate.cluster.celery import states
+from quorate.executor.encoding.payload import DEPTH_MAX
+from quorate.executor.encoding.plain_values import nearest_value
+
+# Reserved keyword arguments. A worker removes them before it calls the task.
+RETRIES = "celery:retries"  # added to the number of earlier attempts to give `request.retries`
+REDELIVERED = "celery:redelivered"  # the previous attempt raised `Reject(requeue=True)`
+TAGGED = "celery:tagged"  # the arguments contain tagged values
+
+TYPE, STATE, VALUE = "celery:type", "celery:state", "value"
+DECODERS: dict[str, Callable[[str], object]] = {
+    "datetime": datetime.fromisoformat,
+    "time": time.fromisoformat,
+    "int": lambda text: int(text, 16),
+}
+_PLAIN = frozenset({type(None), bool, float, str, bytes})
+
+
+class StoredCall(NamedTuple):
+    """The arguments of a task, and the values of the reserved keyword arguments that were stored with them."""
+
+    args: list[Any]
+    kwargs: dict[str, Any]
+    retries: int = 0
+    is_redelivered: bool = False
+
+
+class StoredResult(NamedTuple):
+    """The Celery state of a finished task and its return value or metadata."""
+
+    state: str
+    value: Any
+
+
+class _Encoder:
+    def __init__(self, *, is_json: bool, is_result: bool = False) -> None:
+        self._is_json, self._is_result = is_json, is_result
+        self.has_tags = False
+
+    def encode(self, value: Any, depth: int = 0) -> Any:
+        """Convert `value`. Anything unknown is returned unchanged, for the payload encoder to accept or refuse."""
+        if type(value) in _PLAIN or depth > DEPTH_MAX:
+            return value
+        if isinstance(value, Mapping):
+            return {self._key(key): self.encode(item, depth + 1) for key, item in value.items()}
+        if isinstance(value, list | tuple):
+            return [self.encode(item, depth + 1) for item in value]
+        if isinstance(value, int):
+            return value if -(2**63) <= value < 2**64 else self._tag("int", hex(value))
+        if isinstance(value, datetime) and value.utcoffset() is None:
+            return self._tag("datetime", value.isoformat())
+        if isinstance(value, time):
+            return self._tag("time", value.isoformat())
+        if _is_lazy_text(value):
+            return str(value)
+        if hasattr(type(value), "__json__"):
+            return self.encode(value.__json__(), depth + 1)
+        if self._is_result and (plain := nearest_value(value)) is not value:
+            return self.encode(plain, depth + 1)
+        return value
+
+    def _key(self, key: object) -> object:
+        is_converted = self._is_json and (key is None or isinstance(key, int | float))
+        return json.dumps(key) if is_converted else key
+
+    def _tag(self, kind: str, text: str) -> dict[str, str]:
+        self.has_tags = True
+        return {TYPE: kind, VALUE: text}
+
+
+def _is_lazy_text(value: object) -> bool:
+    """Return whether `value` is a lazy string of Django, such as the result of `gettext_lazy`."""
+    return isinstance(value, getattr(sys.modules.get("django.utils.functional"), "Promise", ()))
+
+
+def _decoded(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_decoded(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if value.keys() == {TYPE, VALUE} and value[TYPE] in DECODERS:
+        return DECODERS[value[TYPE]](value[VALUE])
+    return {key: _decoded(item) for key, item in value.items()}
+
+
+def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings."""
+    encoder = _Encoder(is_json=is_json)
+    args = tuple(encoder.encode(call.args))
+    kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}
+    reserved = {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
+    return args, kwargs | {name: value for name, value in reserved.items() if value}
+
+
+def load_call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> StoredCall:
+    """Return the call that `dump_call` stored."""
+    positional, named = list(args), dict(kwargs)
+    retries, is_redelivered = named.pop(RETRIES, 0), named.pop(REDELIVERED, False)
+    if named.pop(TAGGED, False):
+        positional, named = _decoded(positional), _decoded(named)
+    return StoredCall(positional, named, retries, is_redelivered)
+
+
+def dump_result(result: StoredResult, *, is_json: bool) -> Any:
+    """Return the value to store for `result`. An ordinary successful result is stored without a wrapper."""
+    encoder = _Encoder(is_json=is_json, is_result=True)
+    value = encoder.encode(result.value)
+    if result.state == states.SUCCESS and not encoder.has_tags and not _is_wrapper(value):
+        return value
+    return {STATE: result.state, VALUE: value}
+
+
+def load_result(value: Any) -> StoredResult:
+    """Return the result that `dump_result` stored."""
+    if _is_wrapper(value):
+        return StoredResult(value[STATE], _decoded(value[VALUE]))
+    return StoredResult(states.SUCCESS, value)
+
+
+def _is_wrapper(value: object) -> bool:
+    return isinstance(value, dict) and value.keys() == {STATE, VALUE}

@@ -1,0 +1,119 @@
+"""Submits a task by name: turns a Celery call into the task that the cluster stores."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, tzinfo
+from typing import Any, NoReturn, Protocol
+
+from quorate.cluster.celery.connection import Connection
+from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.exceptions import Retry
+from quorate.cluster.celery.publishing.call_metadata import CallMetadata
+from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
+from quorate.cluster.celery.publishing.submit_options import submit_options
+from quorate.cluster.celery.publishing.task_ids import id_of, uses_uuids
+from quorate.cluster.celery.results import AsyncResult
+from quorate.cluster.celery.running.request import Request, parent_request
+from quorate.cluster.celery.settings import Settings
+from quorate.cluster.celery.signaling import publish_signals, signals
+from quorate.cluster.client.new_tasks import call_task
+from quorate.cluster.client.submit_errors import accepted
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.task import NewTask
+from quorate.cluster.values.task_ids import SALT_BITS
+from quorate.executor import decode_arguments
+
+
+class Application(Protocol):
+    """The parts of an application that its tasks use."""
+
+    connection: Connection
+
+    @property
+    def conf(self) -> Settings: ...
+    @property
+    def timezone(self) -> tzinfo: ...
+
+
+def uses_json(app: Application, serializer: object) -> bool:
+    """Return whether Celery would send a call as JSON, given the `serializer` option of the call or task."""
+    return bool((serializer or app.conf.task_serializer) == "json")
+
+
+def new_salt(conf: Settings) -> int | None:
+    """Return the random part of a new task ID, or None if IDs are numbers. Raises `SettingsError`."""
+    return secrets.randbits(SALT_BITS) if uses_uuids(conf) else None
+
+
+def new_task(
+    app: Application, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]
+) -> NewTask:
+    """Return the task to submit. Raises `Refused` for unserializable arguments and for unsupported options."""
+    parent = parent_request()
+    inherited = {} if parent is None else {"root_id": parent.root_id, "parent_id": parent.id}
+    given = {option: value for option, value in options.items() if value is not None or option == "priority"}
+    defaults = {"priority": app.conf.task_default_priority, "salt": new_salt(app.conf)}
+    found = submit_options(name, {**defaults, **inherited, **given}, datetime.now(UTC))
+    for sentence in found.different:
+        tell(sentence)
+    call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0)
+    task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **found.options)
+    return replace(task, metadata=found.metadata.encode(name))
+
+
+def submit(app: Application, task: NewTask) -> AsyncResult:
+    (task,) = _announced(app, [task])
+    return _published(app, task, app.connection.client.submit_call(task).key)
+
+
+def submit_all(app: Application, tasks: list[NewTask]) -> list[AsyncResult]:
+    """Submit the tasks in one request."""
+    tasks = _announced(app, tasks)
+    answers = accepted(app.connection.client.submit_tasks(tasks))
+    return [_published(app, task, answer.key) for task, answer in zip(tasks, answers, strict=True)]
+
+
+def _announced(app: Application, tasks: list[NewTask]) -> list[NewTask]:
+    """Send `before_task_publish`. Its receivers expect the task's ID, so keys are reserved if there are any."""
+    if not signals.before_task_publish.receivers:
+        return tasks
+    missing = sum(not task.key for task in tasks)
+    keys = iter(app.connection.client.reserve(missing) if missing else ())
+    return [publish_signals.before_publish(task, task.key or next(keys), app.conf) for task in tasks]
+
+
+def _published(app: Application, task: NewTask, key: int) -> AsyncResult:
+    publish_signals.after_publish(task, key, app.conf)
+    return AsyncResult(id_of(key, CallMetadata.decode(task.metadata).salt, app.conf), connection=app.connection)
+
+
+def submit_retry(app: Application, request: Request, retry: Retry, priority: object) -> None:
+    """Submit `retry` as a separate task, which continues the retry count of `request`."""
+    call = load_call(*decode_arguments(retry.next_arguments or b""))
+    options = {name: request.get(name) for name in ("headers", "expires", "ignore_result")}
+    options |= {"countdown": retry.when, "retries": request.retries + 1}
+    options |= {} if priority is None else {"priority": priority}
+    submit(app, new_task(app, request.task, call.args, call.kwargs, options))
+
+
+class NamedTask:
+    """A task that this program knows only by name. It can be submitted but not run."""
+
+    def __init__(self, app: Application, name: str) -> None:
+        self.app, self.name = app, name
+
+    is_eager = False
+
+    def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
+        return new_task(self.app, self.name, args, kwargs, options)
+
+    def apply_async(self, args: Sequence[Any] = (), kwargs: Any = None, **options: Any) -> AsyncResult:
+        return submit(self.app, self.new_task(args or (), kwargs or {}, options))
+
+    def apply(self, *args: Any, **options: Any) -> NoReturn:
+        raise Refused(f"task {self.name!r} cannot run in this process; import the module that defines it")
+
+    __call__ = apply

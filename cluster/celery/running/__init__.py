@@ -1,0 +1,1 @@
+"""Runs a Celery task in a worker, with its request, hooks and retries."""

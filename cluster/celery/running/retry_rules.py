@@ -1,0 +1,63 @@
+"""Celery's rules for retries: whether one is allowed, how long it waits, and which arguments it gets (pure)."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, NamedTuple, Protocol
+
+from quorate.cluster.celery.publishing.submit_options import aware
+
+
+class Backoff(Protocol):
+    """The backoff options of a task."""
+
+    retry_backoff: bool | float
+    retry_backoff_max: float
+    retry_jitter: bool
+
+
+class Asked(NamedTuple):
+    """The delay that was passed to `self.retry()`."""
+
+    countdown: float | None
+    eta: datetime | None
+
+
+def is_over(retries: int, max_retries: int | None) -> bool:
+    """Return whether a task that has been retried `retries` times has no retry left. None means no limit."""
+    return max_retries is not None and retries + 1 > max_retries
+
+
+def wait_s(asked: Asked, default_s: float, now: datetime) -> float:
+    if asked.eta is not None and not asked.countdown:
+        return max(0.0, (aware(asked.eta) - now).total_seconds())
+    return max(0.0, float(default_s if asked.countdown is None else asked.countdown))
+
+
+def backoff_s(task: Backoff, retries: int, random_to: Callable[[int], int]) -> float | None:
+    """Return the delay of an automatic retry, or None without backoff. `random_to(n)` picks an integer in 0..n."""
+    if not task.retry_backoff:
+        return None
+    factor = int(max(1.0, float(task.retry_backoff)))
+    ceiling = min(int(task.retry_backoff_max), factor * 2 ** min(retries, 60))
+    return float(random_to(ceiling) if task.retry_jitter else ceiling)
+
+
+def retry_arguments(
+    signature: inspect.Signature,
+    current: tuple[Sequence[Any], Mapping[str, Any]],
+    args: Sequence[Any] | None,
+    kwargs: Mapping[str, Any] | None,
+) -> tuple[list[Any], dict[str, Any]]:
+    """Return the arguments of a retry. A new value replaces the current one even if that was passed the other way."""
+    positional = list(current[0] if args is None else args)
+    named = dict(current[1] if kwargs is None else kwargs)
+    if (args is None) != (kwargs is None):
+        for place, parameter in enumerate(list(signature.parameters.values())[: len(positional)]):
+            if parameter.kind is parameter.POSITIONAL_OR_KEYWORD and parameter.name in named:
+                value = named.pop(parameter.name)
+                if args is None:
+                    positional[place] = value
+    return positional, named

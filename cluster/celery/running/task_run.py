@@ -1,0 +1,193 @@
+"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply` (shell)."""
+
+from __future__ import annotations
+
+import logging
+import signal
+import time
+import traceback
+from collections.abc import Callable, Mapping
+from random import randint
+from types import TracebackType
+from typing import Any, NamedTuple, Protocol
+
+from quorate.cluster.celery import states
+from quorate.cluster.celery.exceptions import Ignore, Reject, Retry
+from quorate.cluster.celery.publishing.submits import Application, submit_retry
+from quorate.cluster.celery.running.request import Request, running
+from quorate.cluster.celery.running.retry_rules import Backoff, backoff_s
+from quorate.cluster.celery.signaling import signals
+from quorate.executor import RetryLater, TaskCancelled, TimeLimitExceeded
+from quorate.executor.worker_process.lazy_results import running_to_end
+
+_log = logging.getLogger("celery.app.trace")
+
+
+class ExceptionInfo(NamedTuple):
+    """The `einfo` argument of a task's hooks. Converting it to a string gives the traceback."""
+
+    type: type[BaseException]
+    exception: BaseException
+    traceback: str
+
+    @classmethod
+    def of(cls, error: BaseException) -> ExceptionInfo:
+        return cls(type(error), error, "".join(traceback.format_exception(error)))
+
+    @property
+    def tb(self) -> TracebackType | None:
+        return self.exception.__traceback__
+
+    @property
+    def exc_info(self) -> tuple[Any, BaseException, TracebackType | None]:
+        return self.type, self.exception, self.tb
+
+    def __str__(self) -> str:
+        return self.traceback
+
+
+class Hooks(Backoff, Protocol):
+    """The parts of a task that a run uses."""
+
+    app: Application
+    priority: int | str | None
+    autoretry_for: tuple[type[BaseException], ...]
+    dont_autoretry_for: tuple[type[BaseException], ...]
+    retry_kwargs: Mapping[str, Any]
+
+    @property
+    def callee(self) -> Callable[..., Any]: ...
+    def retry(self, *, exc: BaseException | None = None, **options: Any) -> BaseException: ...
+    def before_start(self, task_id: str, args: Any, kwargs: Any) -> None: ...
+    def on_success(self, retval: Any, task_id: str, args: Any, kwargs: Any) -> None: ...
+    def on_retry(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
+    def on_failure(self, exc: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
+    def after_return(self, status: str, retval: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
+
+
+def run(task: Hooks, request: Request) -> Any:
+    """Run the task and return its value. Raises the task's exception, or `Retry`."""
+    with running(request), _Attempt(task, request) as attempt:
+        try:
+            task.before_start(*attempt.of)
+            value = running_to_end(task.callee, is_async=False)(*request.args, **request.kwargs)
+        except (Exception, TimeLimitExceeded) as error:
+            return attempt.failed(error)
+        return attempt.succeeded(value)
+
+
+async def run_awaited(task: Hooks, request: Request) -> Any:
+    """Like `run`, for a coroutine function."""
+    with running(request), _Attempt(task, request) as attempt:
+        try:
+            task.before_start(*attempt.of)
+            value = await running_to_end(task.callee, is_async=True)(*request.args, **request.kwargs)
+        except (Exception, TimeLimitExceeded) as error:
+            return attempt.failed(error)
+        return attempt.succeeded(value)
+
+
+class _Attempt:
+    """Calls the hooks and signals of one run. As a context manager, it sends `task_prerun` and `task_postrun`."""
+
+    def __init__(self, task: Hooks, request: Request) -> None:
+        self._task, self._request = task, request
+        self._started_s, self._value = time.monotonic(), None
+        self._call = {"task_id": request.id, "args": request.args, "kwargs": request.kwargs}
+        self.of = (request.id or "", request.args, request.kwargs)
+
+    def __enter__(self) -> _Attempt:
+        signals.task_prerun.send(self._task, task=self._task, **self._call)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        task = self._task
+        if isinstance(error, TaskCancelled):
+            signals.task_revoked.send(
+                task, request=self._request, terminated=True, signum=signal.SIGTERM, expired=False
+            )
+        retval = self._value if error is None else error
+        signals.task_postrun.send(task, task=task, retval=retval, state=_state_after(error), **self._call)
+
+    def succeeded(self, value: Any) -> Any:
+        if (again := self._settle_retries(value)) is not None:
+            self._retry(again)
+        self._value, runtime = value, time.monotonic() - self._started_s
+        self._after_outcome(self._task.on_success, value, *self.of)
+        signals.task_success.send(self._task, result=value, runtime=runtime)
+        self._after_outcome(self._task.after_return, states.SUCCESS, value, *self.of, None)
+        return value
+
+    def failed(self, error: BaseException) -> None:
+        """Raise the exception that ends the run. Must be called while `error` is being handled."""
+        final = self._after_autoretry(error)
+        final = self._settle_retries(final) or final
+        if isinstance(final, RetryLater):
+            self._retry(final)
+        if not isinstance(final, Ignore | Reject):
+            info = ExceptionInfo.of(final)
+            self._task.on_failure(final, *self.of, info)
+            signals.task_failure.send(self._task, exception=final, traceback=info.tb, einfo=info, **self._call)
+            self._after_outcome(self._task.after_return, states.FAILURE, final, *self.of, info)
+        raise final
+
+    def _retry(self, again: RetryLater) -> None:
+        info = ExceptionInfo.of(again)
+        self._task.on_retry(getattr(again, "exc", None) or again, *self.of, info)
+        signals.task_retry.send(self._task, request=self._request, reason=again, einfo=info)
+        raise again
+
+    def _after_outcome(self, hook: Callable[..., None], *arguments: Any) -> None:
+        """Call a hook whose failure does not change the outcome of the task, as in a Celery worker."""
+        try:
+            hook(*arguments)
+        except Exception:
+            if self._request.is_eager:
+                raise
+            _log.exception("A hook of task %s[%s] raised an exception", self._request.task, self._request.id)
+
+    def _settle_retries(self, outcome: object) -> Retry | None:
+        """Return the retry that continues this task, and submit any others as separate tasks.
+
+        Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the
+        exception.
+        """
+        asked = self._request.asked_retries
+        own = next((one.retry for one in reversed(asked) if not one.is_additional), None)
+        own = outcome if isinstance(outcome, Retry) else own
+        for other, is_additional in asked:
+            is_repeated = own is not None and other.next_arguments == own.next_arguments and not is_additional
+            if other is not own and not is_repeated:
+                submit_retry(self._task.app, self._request, other, self._task.priority)
+        return own
+
+    def _after_autoretry(self, error: BaseException) -> BaseException:
+        """Return `Retry` if `autoretry_for` covers `error` and retries are left; otherwise the exception to raise."""
+        task = self._task
+        excluded = (RetryLater, Ignore, Reject, TimeLimitExceeded, *task.dont_autoretry_for)
+        if isinstance(error, excluded) or not isinstance(error, tuple(task.autoretry_for or ())):
+            return error
+        options = dict(task.retry_kwargs)
+        countdown = backoff_s(task, self._request.retries, lambda most: randint(0, most))
+        if countdown is not None:
+            options["countdown"] = countdown
+        try:
+            return task.retry(exc=error, throw=False, **options)
+        except Exception as last:
+            return last
+
+
+def _state_after(error: BaseException | None) -> str:
+    """Return the state that `task_postrun` reports for a run that ended with `error`."""
+    match error:
+        case None:
+            return states.SUCCESS
+        case RetryLater():
+            return states.RETRY
+        case Ignore():
+            return states.IGNORED
+        case Reject():
+            return states.REJECTED
+        case TaskCancelled():
+            return states.REVOKED
+    return states.FAILURE

@@ -1,0 +1,122 @@
+"""Runs a task in a worker: builds its request from the stored call, and converts its outcome for storage (shell).
+
+A retry raises `Retry`, which the cluster treats like any `RetryLater`. The task waits in Kafka under the same ID, and
+the arguments of the retry replace the stored ones in the same write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from quorate.cluster.celery import states
+from quorate.cluster.celery.exceptions import Ignore, Reject, Retry, TaskError
+from quorate.cluster.celery.publishing.call_metadata import CallMetadata
+from quorate.cluster.celery.publishing.serialization import REDELIVERED, StoredResult, dump_result, load_call
+from quorate.cluster.celery.publishing.task_ids import id_of
+from quorate.cluster.celery.running import task_run
+from quorate.cluster.celery.running.request import Request
+from quorate.cluster.celery.running.stored_errors import note_arguments
+from quorate.cluster.celery.signaling import signals
+from quorate.cluster.celery.task import Task
+from quorate.executor import Context, PayloadError, RetryLater, decode_arguments, encode_arguments
+from quorate.executor.worker_process.lazy_results import unfinished_work
+
+EXPIRED = "it expired before it was due"
+
+
+class WorkerRun:
+    """One attempt of `task`. `args` and `kwargs` are the stored arguments."""
+
+    def __init__(self, task: Task, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        self._task = task
+        # Copied now, because the task may change its arguments in place before it asks to be requeued.
+        self._arguments = encode_arguments(args, kwargs) if task.may_repeat else None
+        call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
+        self._is_expired = metadata.is_expired
+        retries = max(0, context.attempt - 1 + call.retries)
+        is_redelivered = call.is_redelivered or context.lost_attempts > 0
+        conf = task.app.conf
+        task_id = id_of(context.key, metadata.salt, conf)
+        self._request = Request(
+            task=task.name,
+            owner=task,
+            id=task_id,
+            args=call.args,
+            kwargs=call.kwargs,
+            retries=retries,
+            root_id=metadata.root_id or task_id,
+            parent_id=metadata.parent_id,
+            eta=None if retries else metadata.eta,
+            expires=metadata.expires,
+            ignore_result=task.ignores_result(metadata.ignore_result),
+            headers=metadata.headers or {},
+            context=context,
+            time_limit=task.time_limit or conf.task_time_limit,
+            soft_time_limit=task.soft_time_limit or conf.task_soft_time_limit,
+            delivery_info={
+                "exchange": "",
+                "routing_key": metadata.queue or task.queue,
+                "priority": task.priority if metadata.priority is None else metadata.priority,
+                "redelivered": is_redelivered,
+            },
+        )
+
+    def run(self) -> Any:
+        """Run the task and return the value to store."""
+        if self._is_expired:
+            return self._expired()
+        try:
+            value = task_run.run(self._task, self._request)
+        except Exception as error:
+            return self._raised(error)
+        return self._returned(value)
+
+    async def run_awaited(self) -> Any:
+        """Like `run`, for a coroutine function."""
+        if self._is_expired:
+            return self._expired()
+        try:
+            value = await task_run.run_awaited(self._task, self._request)
+        except Exception as error:
+            return self._raised(error)
+        return self._returned(value)
+
+    def _expired(self) -> Any:
+        signals.task_revoked.send(self._task, request=self._request, terminated=False, signum=None, expired=True)
+        return self._stored(states.REVOKED, EXPIRED)
+
+    def _returned(self, value: Any) -> Any:
+        if self._request.ignore_result:
+            return value if unfinished_work(value) else None  # the worker fails a task that returns unfinished work
+        return self._stored(states.SUCCESS, value)
+
+    def _raised(self, error: Exception) -> Any:
+        if isinstance(error, Reject) and error.requeue:
+            raise self._requeued(error)
+        if isinstance(error, Ignore):
+            state, meta = self._request.told
+            if state != states.FAILURE:
+                return self._stored(state or states.PENDING, meta)
+            error = meta if isinstance(meta, Exception) else TaskError(str(meta))
+        if not isinstance(error, RetryLater):
+            note_arguments(error)
+        raise error
+
+    def _requeued(self, rejection: Reject) -> Retry:
+        again = Retry(f"rejected: {rejection.reason}")
+        if self._arguments is not None:
+            args, kwargs = decode_arguments(self._arguments)
+            with suppress(PayloadError):  # no room for the flag: the task is requeued without it
+                again.next_arguments = encode_arguments(args, {**kwargs, REDELIVERED: True})
+        return again
+
+    def _stored(self, state: str, value: Any) -> Any:
+        result = StoredResult(state, value)
+        try:
+            return dump_result(result, is_json=self._task.app.conf.result_serializer == "json")
+        except (
+            Exception
+        ):  # from the value's own code. The task has had its effect, so the worker reports an unusable result
+            return value

@@ -1,0 +1,1 @@
+"""Defines Celery's signals and sends them."""

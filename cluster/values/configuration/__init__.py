@@ -1,0 +1,1 @@
+"""Parsers and values for the individual settings of nodes and clients."""

@@ -1,0 +1,228 @@
+"""Parses and validates the Kafka client properties that operators set (pure, except for reading files).
+
+Properties come from a Java properties file, a table in the node's config file, and the environment. They use
+librdkafka's names, which mostly match Java's. Java-only forms, such as `sasl.jaas.config`, are translated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import SettingsError
+from quorate.executor.text.text_files import UnreadableFile, read_text_file
+
+ENVIRONMENT = "QUORATE_KAFKA_"
+PAGE = "see docs/operate/kafka.md"
+NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
+# Kubernetes sets such variables in every container if there is a service named "quorate-kafka".
+OF_KUBERNETES = re.compile(r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)")
+SAME = {"sasl.mechanism": "sasl.mechanisms", "metadata.broker.list": "bootstrap.servers"}
+IGNORED = (  # common in generated files, but only of use to Java clients or to members of a consumer group
+    "key.serializer",
+    "value.serializer",
+    "key.deserializer",
+    "value.deserializer",
+    "sasl.login.callback.handler.class",
+    "session.timeout.ms",
+)
+LOGIN = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
+LOGIN_NAMES = {
+    "username": "sasl.username",
+    "password": "sasl.password",
+    "clientId": "sasl.oauthbearer.client.id",
+    "clientSecret": "sasl.oauthbearer.client.secret",
+    "scope": "sasl.oauthbearer.scope",
+}
+
+_STORED = "nodes depend on it to know which records Kafka has stored"
+_GROUP = "nodes join no consumer group, and choose the groups that store their offsets"
+_OFFSETS = "an offset is committed only after a quorum has marked its task"
+_TOPICS = "nodes create and configure their own topics"
+REFUSED = {
+    "acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
+    "request.required.acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
+    "enable.idempotence": _STORED,
+    "enable.gapless.guarantee": _STORED,
+    "transactional.id": _STORED,
+    "retries": _STORED,
+    "message.send.max.retries": _STORED,
+    "message.timeout.ms": _STORED,
+    "delivery.timeout.ms": _STORED,
+    "delivery.report.only.error": _STORED,
+    "enabled_events": _STORED,
+    "test.mock.num.brokers": _STORED,
+    "partitioner": "related tasks must be stored in the same partition",
+    "group.id": _GROUP,
+    "group.instance.id": _GROUP,
+    "group.protocol": _GROUP,
+    "group.protocol.type": _GROUP,
+    "group.remote.assignor": _GROUP,
+    "partition.assignment.strategy": _GROUP,
+    "heartbeat.interval.ms": _GROUP,
+    "max.poll.interval.ms": _GROUP,
+    "enable.auto.commit": _OFFSETS,
+    "auto.commit.interval.ms": _OFFSETS,
+    "enable.auto.offset.store": _OFFSETS,
+    "offset.store.method": _OFFSETS,
+    "auto.offset.reset": _OFFSETS,
+    "enable.partition.eof": _OFFSETS,
+    "allow.auto.create.topics": _TOPICS,
+    "topic.metadata.refresh.interval.ms": _TOPICS,
+    "metadata.max.age.ms": _TOPICS,
+}
+
+
+def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str]) -> KafkaAccess:
+    """Merge the Kafka settings. Raises `SettingsError`.
+
+    `properties` override those in `file`, and `addresses` overrides `bootstrap.servers` in both.
+    """
+    merged = overlaid(read_properties_file(file) if file is not None else {}, properties)
+    refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged]
+    if refused:
+        raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
+    found = dict(_with_files_read(merged))
+    named = found.pop("bootstrap.servers", "")
+    addresses = ",".join(part.strip() for part in (addresses or named).split(",") if part.strip())
+    if not addresses:
+        raise SettingsError(
+            "no Kafka broker given: pass --kafka H:P[,H:P], or set `bootstrap.servers` in --kafka-config"
+        )
+    return KafkaAccess.with_properties(addresses, found)
+
+
+def overlaid(properties: Mapping[str, str], winning: Mapping[str, str]) -> dict[str, str]:
+    """Merge properties. `winning` also overrides aliases and `.file` variants. Raises `SettingsError`."""
+    merged = _translated(properties)
+    for name, value in _translated(winning).items():
+        merged.pop(name.removesuffix(".file") if name.endswith(".file") else f"{name}.file", None)
+        merged[name] = value
+    return merged
+
+
+def properties_of_environment(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the properties in the environment, such as `sasl.username` from QUORATE_KAFKA_SASL_USERNAME.
+
+    QUORATE_KAFKA_CONFIG is not a property: it names the properties file.
+    """
+    found: dict[str, str] = {}
+    for variable, value in environment.items():
+        name = variable.removeprefix(ENVIRONMENT)
+        if name in (variable, "CONFIG") or not value or OF_KUBERNETES.fullmatch(name):
+            continue
+        found["log_level" if name == "LOG_LEVEL" else _checked_name(name.lower().replace("_", "."), variable)] = value
+    return found
+
+
+def properties_of_table(table: Mapping[str, Any], where: str, prefix: str = "") -> dict[str, str]:
+    """Flatten a TOML table, in which `sasl.username = "x"` is a nested table. Raises `SettingsError`."""
+    found: dict[str, str] = {}
+    for part, value in table.items():
+        name = prefix + part
+        if isinstance(value, Mapping):
+            found |= properties_of_table(value, where, f"{name}.")
+        elif isinstance(value, bool):
+            found[_checked_name(name, where)] = str(value).lower()
+        elif isinstance(value, str | int):
+            found[_checked_name(name, where)] = str(value)
+        else:
+            raise SettingsError(f"{where}: {name} must be text, a whole number, true or false")
+    return found
+
+
+def read_properties_file(path: Path) -> dict[str, str]:
+    """Parse a Java properties file. Raises `SettingsError`, which names the line but never quotes its value."""
+    try:
+        text = read_text_file(path, or_latin_1=True)  # Java's own encoding for these files
+    except UnreadableFile as error:
+        raise SettingsError(f"--kafka-config {path} {error}") from None
+    found: dict[str, str] = {}
+    for number, line in _logical_lines(text):
+        parts = re.fullmatch(r"((?:[^\\=:\s]|\\.)+)(?:\s*[=:]\s*|\s+|$)(.*)", line, re.DOTALL)
+        if parts is None:
+            raise SettingsError(f"--kafka-config {path}, line {number} is not a property: expected name=value")
+        name, value = map(_unescaped, parts.groups())
+        found[_checked_name(name, f"--kafka-config {path}, line {number}")] = value.strip()
+    return found
+
+
+def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
+    """Yield each line with its number, skipping comments and joining lines that end in a backslash."""
+    begun, first = "", 0
+    for number, raw in enumerate(re.split(r"\r\n|\n|\r", text), 1):
+        line = raw.lstrip(" \t\f")
+        if not begun and (not line or line[0] in "#!"):
+            continue
+        first = first if begun else number
+        if (len(line) - len(line.rstrip("\\"))) % 2:
+            begun += line[:-1]
+            continue
+        yield first, begun + line
+        begun = ""
+    if begun:
+        yield first, begun
+
+
+def _unescaped(text: str) -> str:
+    def plain(found: re.Match[str]) -> str:
+        code, letter = found.groups()
+        return chr(int(code, 16)) if code else {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}.get(letter, letter)
+
+    units = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", plain, text, flags=re.DOTALL)
+    try:  # Java writes a character above U+FFFF as two escapes
+        return units.encode("utf-16", "surrogatepass").decode("utf-16")
+    except UnicodeDecodeError:
+        raise SettingsError("a Kafka property has half of a surrogate pair: check its \\u escapes") from None
+
+
+def _unquoted(value: str) -> str:
+    return _unescaped(value[1:-1]) if value[0] in "\"'" else value
+
+
+def _checked_name(name: str, where: str) -> str:
+    if NAME.fullmatch(name):
+        return name
+    if NAME.fullmatch(name.lower()):
+        raise SettingsError(f"{where}: {name!r} must be in lower case, as in {name.lower()!r}")
+    raise SettingsError(f"{where} is not a property: expected a name such as sasl.username, and its value")
+
+
+def _translated(given: Mapping[str, str]) -> dict[str, str]:
+    """Translate properties to librdkafka's names. Raises `SettingsError`."""
+    found = {SAME.get(name, name): value for name, value in given.items() if name not in IGNORED}
+    if found.get("ssl.endpoint.identification.algorithm") == "":
+        found["ssl.endpoint.identification.algorithm"] = "none"  # Java disables it with an empty value
+    login = found.pop("sasl.jaas.config", None)
+    if login is not None:
+        options = {name: _unquoted(value) for name, value in LOGIN.findall(login)}
+        if not options.keys() & {"username", "clientId"}:
+            raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: set sasl.username; {PAGE}")
+        if "clientId" in options:
+            found.setdefault("sasl.oauthbearer.method", "oidc")
+        found |= {LOGIN_NAMES[name]: value for name, value in options.items() if name in LOGIN_NAMES}
+    return found
+
+
+def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Replace each property `x.file` with `x`, read from that file.
+
+    Raises `SettingsError` without the file's name, because users sometimes give the password itself there.
+    """
+    for name, value in properties.items():
+        held = name.removesuffix(".file")
+        if held == name or name.startswith("sasl.oauthbearer.assertion."):  # the library reads these itself
+            yield name, value
+            continue
+        if held in properties:
+            raise SettingsError(f"{held} and {name} were both given: use one")
+        try:
+            text = read_text_file(Path(value)).rstrip("\r\n").replace("\r\n", "\n")
+        except UnreadableFile as error:
+            raise SettingsError(f"the file named by {name} {error}") from None
+        if not text:
+            raise SettingsError(f"the file named by {name} is empty")
+        yield held, text

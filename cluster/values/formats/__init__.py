@@ -1,0 +1,1 @@
+"""The encodings of the records that Quorate stores in Kafka."""

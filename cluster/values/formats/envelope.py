@@ -1,0 +1,246 @@
+"""The envelope: a task as an immutable value, and its encoding in Kafka.
+
+Layout: two magic bytes, a version byte, then msgpack `[handler, kind, arguments, after, submitted_ms]` in version 2.
+Versions 3 and 4 add a map of *options*. Nearly all records have no options and are written as version 2, which is
+shorter. Version 1, which has no kind, is still read. `arguments` stays encoded as a msgpack bin, so a node passes it to
+a worker without decoding user data.
+
+A node preserves options that it does not know. An option that a node must not ignore is a *duty*. It makes the record
+version 4, which older nodes refuse.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import msgpack
+
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.separator import SEPARATOR
+from quorate.executor.encoding.time_zones import MARKER, join_zones, split_zones
+
+MAGIC = b"QT"
+VERSION = 4
+VERSION_WITHOUT_DUTIES = 3
+VERSION_WITHOUT_OPTIONS = 2
+VERSION_WITHOUT_KIND = 1
+HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
+HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
+HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
+RETRY_OF = "retry_of"  # option: the key of the dead task that this task retries
+CLAIMED = "claimed"  # option: the task may have started elsewhere, so it is claimed before it runs
+EXPIRES = "expires_ms"  # option and duty: the wall-clock time from which no run may start
+GUARANTEE = "guarantee"  # option: the guarantee that the submit requested, if it differs from the handler's
+ASKED = "asked"  # option of a renamed task that keeps its old guarantee: the one that its submit requested, or ""
+TENANT = "tenant"  # option: the digest of the tenant ID, wherever the record has no header that names its queue
+ORDER = "order"  # option: the digest of the order key, as a positive integer
+FAILURES = "failures"  # option of a retry: the number of failed attempts per retry rule
+TRACE = "trace"  # option: the `traceparent` of the span that submitted it
+METADATA = "metadata"  # option: `NewTask.metadata`
+METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
+ZONES = "zones"  # option in the encoded record only: the arguments' time zones, kept apart for older nodes
+RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
+KIND_CHARACTERS_MAX = 100  # each kind gets its own label, so kinds must be names rather than data
+_KEY = struct.Struct(">Q")
+# Many records are decoded as one msgpack array, with a separator before each. The three bytes of a record's head parse
+# as three small integers.
+_ARRAY = struct.Struct(">BI")
+_FENCE = b"\xcf" + _KEY.pack(SEPARATOR)
+_BEFORE_EACH = tuple(enumerate([SEPARATOR, *HEAD]))
+KEY_MAX = 2**63 - 1
+_TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Envelope:
+    """A task as it is stored in Kafka.
+
+    `kind` is a category of the handler's work that is measured separately. `after` is the attempt whose failure
+    produced this record, or 0. `options` holds rarely needed fields as plain msgpack data.
+    """
+
+    handler: str
+    arguments: bytes
+    kind: str = ""
+    after: int = 0
+    submitted_ms: int = 0
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def expires_ms(self) -> int:
+        """The expiry time, or 0 if there is none."""
+        return expiry_of(self.options)
+
+    @property
+    def order(self) -> int:
+        """The digest of the order key, or 0 if there is none."""
+        found = self.options.get(ORDER, 0)
+        return found if type(found) is int and 0 < found <= KEY_MAX else 0
+
+    @property
+    def trace(self) -> str:
+        """The `traceparent`, or "" if there is none."""
+        return trace_of(self.options)
+
+    @property
+    def metadata(self) -> bytes:
+        return metadata_of(self.options)
+
+
+def tenant_of(options: Mapping[str, Any]) -> str:
+    """Return the digest of the tenant ID, or "" if there is no tenant."""
+    found = options.get(TENANT, "")
+    return found if type(found) is str else ""
+
+
+def expiry_of(options: Mapping[str, Any]) -> int:
+    found = options.get(EXPIRES, 0)
+    return found if type(found) is int else 0
+
+
+def metadata_of(options: Mapping[str, Any]) -> bytes:
+    found = options.get(METADATA, b"")
+    return found if type(found) is bytes else b""
+
+
+def trace_of(options: Mapping[str, Any]) -> str:
+    return sound_trace(options.get(TRACE))
+
+
+def sound_trace(trace: object) -> str:
+    """Return `trace` if it is a valid `traceparent`, otherwise "". It ends up in headers, but must not fail a task."""
+    return trace if isinstance(trace, str) and _TRACEPARENT.fullmatch(trace) else ""
+
+
+class Columns(NamedTuple):
+    """The fields of many envelopes, one column each, in the order of the records."""
+
+    handlers: Sequence[str]
+    kinds: Sequence[str]
+    arguments: Sequence[bytes]
+    submitted_ms: Sequence[int]
+
+
+def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
+    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + more_bytes` or its kind is too long."""
+    arguments, zones = split_zones(envelope.arguments)
+    fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
+    options = {**envelope.options, ZONES: zones} if zones else dict(envelope.options)
+    if not options:
+        return encode_task(*fields)
+    head = HEAD_WITH_DUTIES if EXPIRES in envelope.options else HEAD_WITH_OPTIONS
+    return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), more_bytes)
+
+
+def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
+    """Encode a task without options. This fast path avoids building an `Envelope`."""
+    if arguments[:1] == MARKER and split_zones(arguments)[1]:
+        return encode_envelope(
+            Envelope(handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms)
+        )
+    return HEAD + _checked(handler, kind, msgpack.packb((handler, kind, arguments, after, submitted_ms)))
+
+
+def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes:
+    if len(body) > RECORD_BYTES_MAX + more_bytes:
+        raise RecordError(
+            f"task of handler {handler!r} is {len(body)} bytes, the limit is {RECORD_BYTES_MAX}: "
+            "store the data elsewhere and send a reference"
+        )
+    if len(kind) > KIND_CHARACTERS_MAX:
+        raise RecordError(
+            f"task of handler {handler!r} has a kind of {len(kind)} characters, the limit is "
+            f"{KIND_CHARACTERS_MAX}: use a short category name, and pass data as arguments"
+        )
+    return body
+
+
+def decode_envelope(value: bytes | None) -> Envelope:
+    """Decode a task. Raises `RecordError` unless `value` is an envelope of a known version."""
+    if value is None or len(value) < 4 or value[:2] != MAGIC:
+        raise RecordError("the record is not a Quorate task (magic bytes missing)")
+    if not VERSION_WITHOUT_KIND <= value[2] <= VERSION:
+        raise RecordError(
+            f"the record has envelope version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
+        )
+    try:
+        fields = msgpack.unpackb(value[3:], max_bin_len=RECORD_BYTES_MAX)
+    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
+        raise RecordError(f"the record's envelope is damaged: {type(error).__name__}") from error
+    options: dict[str, Any] = {}
+    match value[2], fields:  # `str() as kind` is 0.7 us faster than the positional pattern `str(kind)`
+        case 3 | 4, [
+            str() as handler,
+            str() as kind,
+            bytes() as arguments,
+            int() as after,
+            int() as submitted_ms,
+            dict() as options,
+        ]:
+            if type(zones := options.pop(ZONES, b"")) is bytes:
+                arguments = join_zones(arguments, zones)
+        case 2, [str() as handler, str() as kind, bytes() as arguments, int() as after, int() as submitted_ms]:
+            pass
+        case 1, [str() as handler, bytes() as arguments, int() as after, int() as submitted_ms]:
+            kind = ""
+        case _:
+            raise RecordError("the record's envelope has unexpected fields")
+    return Envelope(
+        handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms, options=options
+    )
+
+
+def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
+    """Decode many envelopes at half the cost. Return None if any is a retry, has options or is invalid.
+
+    The caller must then decode them individually.
+    """
+    count = len(values)
+    try:
+        fields = msgpack.unpackb(_FENCE.join([_ARRAY.pack(0xDD, 5 * count), *values]), use_list=False)  # type: ignore[list-item]
+        handlers, kinds, arguments, afters, submitted_ms = zip(*fields[4::5], strict=True)
+    except Exception:  # `decode_envelope` will identify the damaged record
+        return None
+    if any(fields[at::5].count(value) != count for at, value in _BEFORE_EACH):
+        return None
+    if any(afters):
+        return None  # retries are decoded individually
+    for column, expected in ((handlers, str), (kinds, str), (arguments, bytes), (afters, int), (submitted_ms, int)):
+        if set(map(type, column)) != {expected}:
+            return None
+    return Columns(handlers, kinds, arguments, submitted_ms)
+
+
+def encode_key(key: int) -> bytes:
+    return _KEY.pack(key)
+
+
+def decode_key(key: bytes | None) -> int:
+    """Decode a record key. Raises `RecordError` unless it is an 8-byte number from 1 to `KEY_MAX`."""
+    if key is None or len(key) != 8:
+        raise RecordError("the record's key is not a task key of 8 bytes")
+    number: int = _KEY.unpack(key)[0]
+    if not 0 < number <= KEY_MAX:
+        raise RecordError(f"the record's key {number} is out of range")
+    return number
+
+
+def keys_or_zeros(keys: Sequence[bytes]) -> Sequence[int]:
+    """Decode record keys. Anything that is not a task key becomes 0."""
+    return decode_keys(keys) or [(decode_keys([key]) or [0])[0] for key in keys]
+
+
+def decode_keys(keys: Sequence[bytes | None]) -> Sequence[int] | None:
+    """Decode many record keys, or return None if any is not a task key."""
+    try:
+        joined = b"".join(keys)  # type: ignore[arg-type]
+        if set(map(len, keys)) != {8}:  # type: ignore[arg-type]
+            return None
+    except TypeError:
+        return None
+    numbers: tuple[int, ...] = struct.unpack(f">{len(keys)}Q", joined)
+    return numbers if min(numbers) > 0 and max(numbers) <= KEY_MAX else None

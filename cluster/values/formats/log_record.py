@@ -1,0 +1,125 @@
+"""The records of the task topic: a header that names the task's queue, followed by its envelope.
+
+Layout: `QL`, a version byte, the length of the queue's fields in two bytes, the fields of `QueueId` as a msgpack array,
+and the envelope (`envelope.py`). All records of a queue start with the same bytes, so the owner of a partition can index
+a backlog without decoding it. The topic also holds checkpoints (`checkpoint.py`), which are not tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from itertools import repeat
+from operator import itemgetter
+from typing import Any, NamedTuple
+
+import msgpack
+
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.log.legacy_topics import read_legacy
+from quorate.cluster.values.log.queues import UNREADABLE, QueueId
+from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
+from quorate.executor.encoding.payload import CallShape, call_shape
+from quorate.executor.retries import MISFIT
+
+MAGIC = b"QL\x01"
+CHECKPOINT_MAGIC = b"QC"
+FIXED_BYTES = len(MAGIC) + 2
+CALL_CHARACTERS_MAX = 500  # of argument names; a longer call is tried on any node
+HEADERS_CACHED = 4096
+
+
+class RecordGroup(NamedTuple):
+    """Records of one queue from one partition, in offset order. `values` are envelopes, without the header."""
+
+    queue: QueueId
+    offsets: Sequence[int]
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
+
+
+@lru_cache(HEADERS_CACHED)
+def header_of(queue: QueueId) -> bytes:
+    """Return the bytes that precede the envelope in each record of this queue."""
+    fields = msgpack.packb(queue)
+    return MAGIC + len(fields).to_bytes(2, "big") + bytes(fields)
+
+
+def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
+    """Return the queue of a task that comes without a header, from a delay tier or a topic of an earlier version."""
+    options, call = envelope.options, None
+    if isinstance(failures := options.get(FAILURES), dict) and MISFIT in failures:
+        call = call_shape(envelope.arguments)
+        if call is not None and sum(len(str(name)) + 1 for name in call.names) > CALL_CHARACTERS_MAX:
+            call = None
+    tenant, is_ordered = tenant_of(options), bool(envelope.order)
+    return QueueId(envelope.handler, envelope.kind, priority, lane, tenant, EXPIRES in options, call, is_ordered)
+
+
+def decode_queue(fields: Any) -> QueueId:
+    """Return the queue with these unpacked fields, ignoring any that later versions add. Raises `RecordError`."""
+    match fields:
+        case [str(handler), str(kind), str(priority), str(lane), str(tenant), bool(expires), call, *more] if (
+            priority in QUEUES and lane in LANES
+        ):
+            queue = QueueId(handler, kind, priority, lane, tenant, expires, None, more[:1] == [True])
+            match call:
+                case None:
+                    return queue
+                case [int(positional), [*names]] if all(type(name) is str for name in names):
+                    return queue._replace(call=CallShape(positional, tuple(names)))
+    raise RecordError("the record's header has unexpected fields")
+
+
+def is_checkpoint(value: bytes | None) -> bool:
+    return value is not None and value.startswith(CHECKPOINT_MAGIC)
+
+
+def decode_logged(topic: str, value: bytes) -> tuple[QueueId, bytes]:
+    """Return the queue and the envelope of a record from the task topic or a legacy topic. Raises `RecordError`."""
+    if value.startswith(MAGIC):
+        size = _header_size(value)
+        return _decode_header(value[:size]), value[size:]
+    lane, priority, value = read_legacy(topic, value) or (DEFAULT_LANE, "normal", value)
+    return queue_of(decode_envelope(value), priority, lane), value
+
+
+def group_records(
+    topic: str, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
+) -> list[RecordGroup]:
+    """Group a partition's consecutive records by queue. Checkpoints are omitted; other non-tasks are `UNREADABLE`."""
+    if values and values[0].startswith(MAGIC):
+        header = values[0][: _header_size(values[0])]
+        queue, _ = _decode_or_unreadable(topic, values[0])
+        if queue != UNREADABLE and all(map(bytes.startswith, values, repeat(header))):
+            return [RecordGroup(queue, offsets, keys, list(map(itemgetter(slice(len(header), None)), values)))]
+    columns: dict[QueueId, tuple[list[int], list[bytes], list[bytes]]] = {}
+    for offset, key, value in zip(offsets, keys, values, strict=True):
+        if not value.startswith(CHECKPOINT_MAGIC):
+            queue, envelope = _decode_or_unreadable(topic, value)
+            group = columns.get(queue) or columns.setdefault(queue, ([], [], []))
+            group[0].append(offset)
+            group[1].append(key)
+            group[2].append(envelope)
+    return [RecordGroup(queue, *group) for queue, group in columns.items()]
+
+
+def _decode_or_unreadable(topic: str, value: bytes) -> tuple[QueueId, bytes]:
+    try:
+        return decode_logged(topic, value)
+    except RecordError:
+        return UNREADABLE, value
+
+
+def _header_size(value: bytes) -> int:
+    return FIXED_BYTES + int.from_bytes(value[len(MAGIC) : FIXED_BYTES], "big")
+
+
+@lru_cache(HEADERS_CACHED)
+def _decode_header(header: bytes) -> QueueId:
+    try:
+        fields = msgpack.unpackb(header[FIXED_BYTES:])
+    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
+        raise RecordError(f"the record's header is damaged: {type(error).__name__}") from error
+    return decode_queue(fields)

@@ -1,0 +1,1 @@
+"""The layout of the task log: its topics, partitions, queues and records."""

@@ -1,0 +1,101 @@
+"""Kafka records as they are read and dispatched, and their positions."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from quorate.cluster.values.log.queues import QueueId
+
+PartitionId = tuple[str, int]  # topic and number
+
+
+class Span(NamedTuple):
+    """The offsets in `[first, stop)`."""
+
+    first: int
+    stop: int
+
+
+class Source(enum.Enum):
+    """Where a dispatched record came from, and so where it is completed or given back."""
+
+    INDEX = "index"  # a partition that this node owns
+    TIER = "tier"  # a delay tier that this node owns; the task is due
+    LOAN = "loan"  # another node's partition
+
+
+class RecordPlace(NamedTuple):
+    """The queue and the origin of dispatched records.
+
+    `assignment` identifies one period of ownership, or one loan. Offsets are only completed within it.
+    """
+
+    queue: QueueId
+    topic: str
+    partition: int
+    assignment: int
+    source: Source = Source.INDEX
+
+    @property
+    def origin(self) -> tuple[Source, int]:
+        """The assignment or loan, regardless of the queue."""
+        return self.source, self.assignment
+
+
+class RawRecords(NamedTuple):
+    """Dispatched records of one queue, as columns. Each offset is later either completed or given back, exactly once.
+
+    Attributes:
+        place: Their queue and origin.
+        keys: The Kafka keys.
+        values: The envelopes.
+        offsets: The offsets, ascending.
+        must_claim: Whether to claim the tasks even if their guarantee does not require it.
+        suspect_below: Records below this offset may have been running when a previous owner died. They are claimed.
+        stored_s: When the first record was stored, on this machine's monotonic clock, or 0 if unknown.
+    """
+
+    place: RecordPlace
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
+    offsets: Sequence[int]
+    must_claim: bool = False
+    suspect_below: int = 0
+    stored_s: float = 0.0
+
+    def only(self, positions: Sequence[int]) -> RawRecords:
+        """Return the records at these positions."""
+        keys, values, offsets = self.keys, self.values, self.offsets
+        return self._replace(
+            keys=[keys[at] for at in positions],
+            values=[values[at] for at in positions],
+            offsets=[offsets[at] for at in positions],
+        )
+
+
+PLACE_CHARACTERS_MAX = 30
+
+
+class StoredRecord(NamedTuple):
+    partition: int
+    offset: int
+    stored_ms: int
+    key: bytes
+    value: bytes
+
+    @property
+    def place(self) -> str:
+        return f"{self.partition}:{self.offset}"
+
+
+def parse_place(text: str) -> tuple[int, int] | None:
+    """Parse "PARTITION:OFFSET", or return None if the text has another form."""
+    partition, colon, offset = text.partition(":")
+    if (
+        not (colon and partition.isdecimal() and offset.isdecimal() and text.isascii())
+        or len(text) > PLACE_CHARACTERS_MAX
+    ):
+        return None
+    return int(partition), int(offset)

@@ -1,0 +1,1 @@
+"""Encodes arguments, results and internal messages as msgpack."""

@@ -1,0 +1,1 @@
+"""Access to the operating system: resource limits, usage, system calls and addresses."""

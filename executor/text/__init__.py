@@ -1,0 +1,1 @@
+"""Reads the text that users write, and formats the text that they see."""
