@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from quorate.consensus.storage.disk import DirectoryDisk, Disk, DiskFailed
-from tests.simulation.disk import SimDisk
+from tests.simulation.machines.disk import SimDisk
 
 pytestmark = pytest.mark.unit
 

@@ -21,7 +21,7 @@ import psutil
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
-from tests.chaos.witness import WitnessProcess, read_log
+from tests.chaos.key_service.witness import WitnessProcess, read_log
 from tests.matrix.cells import End
 from tests.matrix.desk import NODE, OUTCOME, Desk
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.executor import Context, Guarantee, Retry, checks, handler
-from tests.chaos.witness import Witness
+from tests.chaos.key_service.witness import Witness
 from tests.matrix.desk import report
 
 SETTLE_S = 0.3  # what a dead process has sent is at the witness within this

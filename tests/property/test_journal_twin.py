@@ -19,7 +19,7 @@ from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import LogEntry
 from quorate.consensus.storage.snapshots import SnapshotHead
-from tests.simulation.disk import SimDisk, SimulatedCrash
+from tests.simulation.machines.disk import SimDisk, SimulatedCrash
 
 pytestmark = pytest.mark.unit
 

@@ -18,7 +18,7 @@ from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, 
 from quorate.cluster.engine.tables.limits import SUBJECTS_MAX, LimitsState, changed
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.consensus import CommandRefused
-from tests.chaos.versioned_node import unpack_release
+from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.property import released_limits
 from tests.property.released_limits import replay
 

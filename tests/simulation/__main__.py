@@ -12,10 +12,10 @@ if os.environ.get("PYTHONHASHSEED") != "0":  # sets of strings iterate by hash: 
 
 from tests.seeds import seed_options, tell_many
 from tests.simulation.directed import STORIES
-from tests.simulation.faults import draw_plan
-from tests.simulation.many import fresh_seeds, run_many
-from tests.simulation.mutants import MUTANTS
-from tests.simulation.run import Result, run_plan, run_story, shrink
+from tests.simulation.mutants.registry import MUTANTS
+from tests.simulation.runs.faults import draw_plan
+from tests.simulation.runs.many import fresh_seeds, run_many
+from tests.simulation.runs.run import Result, run_plan, run_story, shrink
 
 
 def main() -> int:

@@ -15,12 +15,12 @@ from quorate.consensus.ledger.commands import KNOWN_TO_ALL, Entry, Opcode, encod
 from quorate.consensus.replica.group_commit import REGULAR_URGENT
 from quorate.consensus.replica.replica import PING_EVERY_S
 from quorate.consensus.replica.state_hashes import CHECKPOINT_ENTRIES
-from tests.simulation.cluster import Cluster
-from tests.simulation.faults import Plan, draw_plan
-from tests.simulation.judges_calls import Heard, Record
-from tests.simulation.judges_raft import Violation
-from tests.simulation.node import SimNode
-from tests.simulation.workload import note
+from tests.simulation.checkers.calls import Heard, Record
+from tests.simulation.checkers.raft import Violation
+from tests.simulation.machines.node import SimNode
+from tests.simulation.runs.cluster import Cluster
+from tests.simulation.runs.faults import Plan, draw_plan
+from tests.simulation.runs.workload import note
 
 CALL_S = 5.0
 STRANGER = 1  # a proposer that no node is: its entries take room in the log and have no effect

@@ -15,11 +15,11 @@ from typing import Any
 
 from quorate.cluster.engine.members.votes import Votes
 from quorate.consensus import operations
-from tests.simulation.cluster import Cluster
-from tests.simulation.faults import draw_plan
-from tests.simulation.judges_calls import Record
-from tests.simulation.judges_raft import Violation
-from tests.simulation.node import SimNode
+from tests.simulation.checkers.calls import Record
+from tests.simulation.checkers.raft import Violation
+from tests.simulation.machines.node import SimNode
+from tests.simulation.runs.cluster import Cluster
+from tests.simulation.runs.faults import draw_plan
 
 VOTERS, OTHERS = 5, 45
 LEASE_S = 20.0  # else most entries are renewals of fifty sessions, and a seed takes three times as long

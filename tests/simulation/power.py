@@ -16,15 +16,15 @@ from functools import partial
 from random import Random
 from typing import Any
 
-import tests.simulation.node as node_module
+import tests.simulation.machines.node as node_module
 from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Opcode, decode_entry
 from quorate.consensus.ledger.machine import Applied
 from quorate.consensus.replica import group_commit
 from quorate.consensus.storage.directory import Storage
-from tests.simulation.cluster import Cluster
-from tests.simulation.faults import draw_plan
-from tests.simulation.node import SimNode, State
+from tests.simulation.machines.node import SimNode, State
+from tests.simulation.runs.cluster import Cluster
+from tests.simulation.runs.faults import draw_plan
 
 WAYS = {  # how -> (sync mode interval, power is lost)
     "power-interval": (True, True),

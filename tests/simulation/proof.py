@@ -14,9 +14,9 @@ if os.environ.get("PYTHONHASHSEED") != "0":
 
 import argparse
 
-from tests.simulation.many import run_many
-from tests.simulation.mutants import MUTANTS
-from tests.simulation.run import Result
+from tests.simulation.mutants.registry import MUTANTS
+from tests.simulation.runs.many import run_many
+from tests.simulation.runs.run import Result
 
 
 def main() -> int:

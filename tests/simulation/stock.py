@@ -33,9 +33,9 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
 from quorate.consensus.transport.links import Connected, Disconnected
-from tests.simulation.clock import NodeClock, Timeline
-from tests.simulation.faults import LEADER, RUN_S, Fault, Kind, draw_plan
-from tests.simulation.network import Network, SimLinks
+from tests.simulation.machines.clock import NodeClock, Timeline
+from tests.simulation.machines.network import Network, SimLinks
+from tests.simulation.runs.faults import LEADER, RUN_S, Fault, Kind, draw_plan
 
 TICK_S = 0.02
 STEP_S = 40e-6

@@ -11,12 +11,12 @@ import pysyncobj.syncobj
 import pytest
 
 from quorate.consensus.operations import barrier
-from tests.simulation.cluster import Cluster
+from tests.simulation.checkers.calls import Heard
 from tests.simulation.directed import Story, behind_the_log, fill_the_log, plan_of
-from tests.simulation.faults import Fault, Kind, draw_plan
-from tests.simulation.judges_calls import Heard
-from tests.simulation.node import SimNode
-from tests.simulation.run import run_plan
+from tests.simulation.machines.node import SimNode
+from tests.simulation.runs.cluster import Cluster
+from tests.simulation.runs.faults import Fault, Kind, draw_plan
+from tests.simulation.runs.run import run_plan
 
 pytestmark = pytest.mark.simulation
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorate.executor import Context
-from tests.chaos.line_process import LineProcess
+from tests.chaos.key_service.line_process import LineProcess
 
 HERE = Path(__file__).parent
 

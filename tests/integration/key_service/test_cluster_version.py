@@ -18,7 +18,7 @@ from quorate.cluster.node.members.upgrade import Upgrade
 from quorate.cluster.values.errors import Refused
 from quorate.consensus import InvalidArgument, KeyService, StoredLedger
 from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX, QUEUED_BYTES_MAX, TICK_BYTES, MessageQueue
-from tests.chaos.versioned_node import unpack_release
+from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.integration.key_service.test_membership import WITHIN_S, eventually
 
 pytestmark = pytest.mark.integration

@@ -21,7 +21,7 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus import KeyService, OutcomeUnknown, Refused
 from quorate.consensus.replica.group_commit import CALLS_MAX
-from tests.chaos.line_process import ENVIRONMENT, ROOT, LineProcess
+from tests.chaos.key_service.line_process import ENVIRONMENT, ROOT, LineProcess
 
 pytestmark = pytest.mark.integration
 Range = tuple[int, int]

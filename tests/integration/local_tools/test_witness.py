@@ -12,7 +12,14 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from tests.chaos.witness import CALLERS_MAX, LINE_BYTES_MAX, Witness, WitnessProcess, WitnessSilent, read_log
+from tests.chaos.key_service.witness import (
+    CALLERS_MAX,
+    LINE_BYTES_MAX,
+    Witness,
+    WitnessProcess,
+    WitnessSilent,
+    read_log,
+)
 
 pytestmark = pytest.mark.integration
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.outbox import Outbox
-from tests.chaos.line_process import LineProcess
+from tests.chaos.key_service.line_process import LineProcess
 from tests.integration.outbox.store import Store
 
 pytestmark = [pytest.mark.integration, pytest.mark.chaos]

@@ -9,7 +9,19 @@ import pytest
 
 from quorate.cluster.chaos.injection.proxy import PASS, Proxy, Rule
 from quorate.cluster.local.free_ports import free_addresses
-from tests.chaos.faults import LEADER, FaultDriver, Isolate, Kill, Pause, Planned, Reset, Slow, Split, plan, rules_of
+from tests.chaos.key_service.faults import (
+    LEADER,
+    FaultDriver,
+    Isolate,
+    Kill,
+    Pause,
+    Planned,
+    Reset,
+    Slow,
+    Split,
+    plan,
+    rules_of,
+)
 
 pytestmark = pytest.mark.unit
 

@@ -15,16 +15,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.consensus import OutcomeUnknown, Refused
-from tests.chaos.blocks import judge_blocks
-from tests.chaos.history import HistoryDamaged, RecordedCall, Recorder, read_history
-from tests.chaos.line_process import ENVIRONMENT
+from tests.chaos.key_service.line_process import ENVIRONMENT
+from tests.chaos.linearizability.blocks import judge_blocks
+from tests.chaos.linearizability.history import HistoryDamaged, RecordedCall, Recorder, read_history
 
 pytestmark = pytest.mark.unit
 
 KILLED_IN_A_CALL = """
 import os, signal, sys
 from pathlib import Path
-from tests.chaos.history import Recorder
+from tests.chaos.linearizability.history import Recorder
 
 recorder = Recorder(Path(sys.argv[1]), node="n")
 recorder.call("read", {"key": 1}, lambda: True)

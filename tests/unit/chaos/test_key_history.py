@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.chaos.history import RecordedCall
-from tests.chaos.key_history import judge_keys, key_histories
-from tests.chaos.key_model import Act, KeyModel, Request, Sessions, exactly
-from tests.chaos.linearizability import UNANSWERED, Operation, judge
+from tests.chaos.linearizability.history import RecordedCall
+from tests.chaos.linearizability.key_history import judge_keys, key_histories
+from tests.chaos.linearizability.key_model import Act, KeyModel, Request, Sessions, exactly
+from tests.chaos.linearizability.search import UNANSWERED, Operation, judge
 from tests.unit.chaos.test_linearizability import explained_by_some_order
 
 pytestmark = pytest.mark.unit

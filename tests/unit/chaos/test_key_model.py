@@ -16,9 +16,9 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.operations import Operation
-from tests.chaos.blocks import judge_blocks
-from tests.chaos.history import RecordedCall
-from tests.chaos.key_history import judge_keys
+from tests.chaos.linearizability.blocks import judge_blocks
+from tests.chaos.linearizability.history import RecordedCall
+from tests.chaos.linearizability.key_history import judge_keys
 
 pytestmark = pytest.mark.unit
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.chaos.linearizability import UNANSWERED, Model, Operation, Verdict, judge
+from tests.chaos.linearizability.search import UNANSWERED, Model, Operation, Verdict, judge
 
 pytestmark = pytest.mark.unit
 

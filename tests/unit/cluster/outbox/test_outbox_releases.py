@@ -15,7 +15,7 @@ import pytest
 from quorate import handler, testing
 from quorate.cluster.client.new_tasks import new_task
 from quorate.outbox import Outbox
-from tests.chaos.versioned_node import unpack_release
+from tests.chaos.upgrades.versioned_node import unpack_release
 
 pytestmark = pytest.mark.unit
 

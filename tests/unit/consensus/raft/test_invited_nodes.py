@@ -10,8 +10,8 @@ from quorate.consensus.config import LedgerConfig
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.peers import INVITED_S
 from quorate.consensus.raft.raft_node import RaftNode
-from tests.simulation.clock import Timeline
-from tests.simulation.network import Network, SimLinks
+from tests.simulation.machines.clock import Timeline
+from tests.simulation.machines.network import Network, SimLinks
 from tests.unit.consensus.storage.stored import new_disk, opened
 
 pytestmark = pytest.mark.unit

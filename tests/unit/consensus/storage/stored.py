@@ -9,7 +9,7 @@ from quorate.consensus.storage.journal import Journal, SyncMode
 from quorate.consensus.storage.records import LogEntry
 from quorate.consensus.storage.reserve import RESERVE_NAME
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore
-from tests.simulation.disk import SimDisk
+from tests.simulation.machines.disk import SimDisk
 
 CLUSTER, NODE = "test", "n1:7000"
 FOUNDERS = ("n1:7000", "n2:7000", "n3:7000")

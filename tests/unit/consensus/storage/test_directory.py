@@ -15,7 +15,7 @@ from quorate.consensus.storage.directory import lock_directory
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import FORMAT_VERSION
-from tests.simulation.disk import SimulatedCrash
+from tests.simulation.machines.disk import SimulatedCrash
 from tests.unit.consensus.storage.stored import (
     FOUNDERS,
     append,

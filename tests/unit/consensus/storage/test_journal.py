@@ -12,7 +12,7 @@ from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import Journal, SyncMode
 from quorate.consensus.storage.records import FileKind, encode_header
-from tests.simulation.disk import SimulatedCrash
+from tests.simulation.machines.disk import SimulatedCrash
 from tests.unit.consensus.storage.stored import (
     CLUSTER,
     NODE,

@@ -12,7 +12,7 @@ import pytest
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.journal import Journal
 from quorate.consensus.storage.records import FileKind, encode_header
-from tests.simulation.disk import SimDisk, SimFile
+from tests.simulation.machines.disk import SimDisk, SimFile
 from tests.unit.consensus.storage.stored import CLUSTER, NODE, SMALL, append, entry, indexes, new_disk, opened, segments
 
 pytestmark = pytest.mark.unit

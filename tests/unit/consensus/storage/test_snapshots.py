@@ -9,7 +9,7 @@ import pytest
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotReceiver, SnapshotStore
-from tests.simulation.disk import SimDisk, SimulatedCrash
+from tests.simulation.machines.disk import SimDisk, SimulatedCrash
 from tests.unit.consensus.storage.stored import (
     CLUSTER,
     FOUNDERS,

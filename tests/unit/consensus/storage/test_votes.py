@@ -8,7 +8,7 @@ import pytest
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.votes import SLOT_NAMES, Vote, VoteSlots, create_slots
-from tests.simulation.disk import SimDisk, SimulatedCrash
+from tests.simulation.machines.disk import SimDisk, SimulatedCrash
 from tests.unit.consensus.storage.stored import CLUSTER, NODE, disk_of, files_of, flipped, new_disk
 
 pytestmark = pytest.mark.unit

@@ -22,7 +22,7 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.executor import decode_value, encode_arguments, encode_value
 from quorate.executor.encoding.payload import CallShape, call_shape
 from quorate.executor.encoding.time_zones import join_zones
-from tests.chaos.versioned_node import unpack_release
+from tests.chaos.upgrades.versioned_node import unpack_release
 
 pytestmark = pytest.mark.unit
 

@@ -1,0 +1,83 @@
+"""A node process that runs a release from its source, or today's code, over the same directory."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tarfile
+from collections.abc import Sequence
+from pathlib import Path
+
+RELEASED = Path(__file__).parents[2] / "released"
+ROOT = Path(__file__).parents[3]
+STOP_S = 60.0
+
+
+def unpack_release(release: str, folder: Path) -> Path:
+    """Unpack the source of a release into `folder`, and return the folder."""
+    with tarfile.open(RELEASED / f"{release}-source.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
+    return folder
+
+
+class VersionedNode:
+    """One node. `released` comes from `unpack_release`, and `options` are added to its `quorate node` command.
+
+    It loads the handlers of `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        released: Path,
+        listen: str,
+        api: str,
+        options: Sequence[str],
+        handlers: Path = RELEASED / "programs",
+    ) -> None:
+        self._handlers = handlers
+        self.name, self.listen, self.api = folder.name, listen, api
+        self.data_dir, self._log = folder, folder.with_suffix(".log")
+        self._modules = {
+            "0.1": ("cluster.cli.main", released),
+            "0.2": ("quorate.cluster.cli.main", released),
+            "today": ("quorate.cluster.cli.main", ROOT),
+        }
+        self._words = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
+        self._words += ["--handlers", "rolling", "--workers", "1", *options]
+        self._process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None
+
+    def start(self, version: str = "today") -> None:
+        module, path = self._modules[version]
+        paths = f"{path}{os.pathsep}{self._handlers}"
+        with self._log.open("ab") as log:
+            self._process = subprocess.Popen(
+                [sys.executable, "-m", module, *self._words],
+                cwd=path,
+                env={**os.environ, "PYTHONPATH": paths},
+                stdout=log,
+                stderr=log,
+            )
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.terminate()
+            assert self._process.wait(STOP_S) == 0, self.last_words()
+            self._process = None
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
+
+    def log(self) -> str:
+        return self._log.read_text()
+
+    def last_words(self) -> str:
+        return f"{self.name}: {self.log()[-2000:]}"
