@@ -1,4 +1,4 @@
-"""The benches run: each load once, as short as it can be, on small ledgers. What they measure is not judged here."""
+"""Smoke tests that run each benchmark workload once, briefly and on small ledgers. Speed is not asserted."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.integration
 TINY = ledger.Plan(runs=1, claims_s=0.2, other_s=0.1, idle_s=0.1, stall_s=0.1)
 
 
-def test_three_nodes_answer_every_load_of_the_ledger_bench(tmp_path: Path) -> None:
+def test_ledger_benchmark_runs_every_workload_on_three_nodes(tmp_path: Path) -> None:
     values = ledger.Values(list)
     ledger.measure_own(TINY, tmp_path / "own", values)
     assert values["failed_calls"] == [0]
@@ -31,13 +31,13 @@ def test_three_nodes_answer_every_load_of_the_ledger_bench(tmp_path: Path) -> No
     assert not (tmp_path / "own").exists()
 
 
-def test_stock_pysyncobj_answers_the_same_load(tmp_path: Path) -> None:
+def test_ledger_benchmark_runs_on_stock_pysyncobj(tmp_path: Path) -> None:
     values = ledger.Values(list)
     ledger.measure_stock(TINY, tmp_path / "stock", values)
     assert values["calls_per_s_64"][0] > 0
 
 
-def test_nodes_start_from_a_ledger_that_was_put_on_disk(tmp_path: Path) -> None:
+def test_nodes_start_from_a_generated_ledger(tmp_path: Path) -> None:
     group = NodeGroup(ledger.OWN, tmp_path / "big", str(ledger.SNAPSHOT_NEVER_S))
     sections = big_ledger(dense=1000, scattered=100)
     for address in group.addresses:
@@ -47,7 +47,7 @@ def test_nodes_start_from_a_ledger_that_was_put_on_disk(tmp_path: Path) -> None:
     assert counts == {1100}
 
 
-def test_a_killed_leader_is_followed_by_an_answer(tmp_path: Path) -> None:
+def test_failover_benchmark_measures_the_outage_after_a_leader_kill(tmp_path: Path) -> None:
     [silence] = failover.own_silences(1, tmp_path / "failover")
     assert 0 < silence < failover.ANSWER_WITHIN_S
 
@@ -74,13 +74,13 @@ def test_calls_over_grpc_are_counted_when_they_succeed_and_when_they_fail() -> N
         answered = calls.run(callers=4, seconds=0.2)
         server.stop(None).wait()
 
-    # Then each request has ended, half of them well
+    # Then every request has finished, and half of them have succeeded
     assert len(answered.latencies_s) + answered.failed == len(seen)
     assert abs(len(answered.latencies_s) - answered.failed) <= 1
     assert set(seen) == {b"request"}
 
 
-def test_each_task_of_the_latency_bench_starts_once_submitted(kafka: str, tmp_path: Path) -> None:
+def test_latency_benchmark_measures_the_time_from_submit_to_start(kafka: str, tmp_path: Path) -> None:
     plan = latency.Plan(runs=1, seconds=0.3, nodes=(1,))
     values = latency.Values(list)
     latency.measure_own(plan, 1, tmp_path / "latency", kafka, values)
@@ -89,7 +89,7 @@ def test_each_task_of_the_latency_bench_starts_once_submitted(kafka: str, tmp_pa
     assert not (tmp_path / "latency" / "cluster").exists()
 
 
-def test_a_flood_on_a_node_is_judged_and_drawn(kafka: str, tmp_path: Path) -> None:
+def test_flood_benchmark_records_samples_and_draws_a_chart(kafka: str, tmp_path: Path) -> None:
     with running_cluster(tmp_path / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
         run = lanes.run_flood(running.client, "sleep_long", tmp_path / "moments", short_s=0.5)
     assert len(run.flood.shorts) == 5
@@ -119,7 +119,7 @@ def test_both_balance_workloads_finish(kafka: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_peer_runs_tasks_in_an_environment_of_its_own() -> None:
+def test_huey_benchmark_runs_in_its_own_environment() -> None:
     rate = noop_tasks_per_s("huey", quick=True)
     assert isinstance(rate, float), rate
     assert rate > 100

@@ -1,4 +1,4 @@
-"""The batch insert benchmark runs, with few rows. What it measures is not judged here."""
+"""Smoke test of the batch insert benchmark, with few rows. Speed is not asserted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The benches of throughput run, each as short as it can be. What they measure is not judged here."""
+"""Smoke tests that run each throughput benchmark briefly. Speed is not asserted."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bench.workloads.drain import Queue, drain
 pytestmark = pytest.mark.integration
 
 
-def test_a_node_drains_a_queue_that_was_filled_before(kafka: str, tmp_path: Path) -> None:
+def test_a_node_drains_a_prefilled_queue(kafka: str, tmp_path: Path) -> None:
     drained = drain(kafka, tmp_path / "one", Queue(nodes=1, workers=2, tasks=20_000))
     assert drained.tasks_per_s > 0
     assert drained.cpu_us_per_task > 0
@@ -24,7 +24,7 @@ def test_the_bare_loop_runs_every_record_once(kafka: str) -> None:
 
 
 @pytest.mark.slow
-def test_submits_are_counted_through_the_api_and_in_the_own_process(kafka: str, tmp_path: Path) -> None:
+def test_submit_benchmark_measures_api_and_embedded_submits(kafka: str, tmp_path: Path) -> None:
     size = submit.Size(rounds=1, many=submit.EMBEDDED_TASKS, ones=5, callers_s=0.3)
     measured = submit.measure(kafka, tmp_path, size)
     assert min(measured.api_per_s, measured.api_running_per_s, measured.embedded_per_s) > 0
