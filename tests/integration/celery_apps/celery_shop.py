@@ -91,7 +91,7 @@ def slow(self: Any, until: str) -> str:
 
 
 def run_until(folder: str) -> int:
-    """Leaves a mark for each run, and says how many there were."""
+    """Record this run, wait for the file `end`, and return the number of runs so far."""
     runs = Path(folder) / "runs"
     with runs.open("a") as marks:
         marks.write("x")

@@ -1,4 +1,4 @@
-"""An ordinary application of Celery on real nodes with a real broker."""
+"""Runs an ordinary Celery application on real nodes with a real broker."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-def test_results_come_back(cluster: LocalCluster) -> None:
+def test_get_returns_the_task_result(cluster: LocalCluster) -> None:
     result = shop.add.delay(2, b=3)
     assert result.get(timeout=WITHIN_S) == 5
     assert (AsyncResult(result.id).state, AsyncResult(result.id).result) == ("SUCCESS", 5)
@@ -70,13 +70,13 @@ def test_a_task_retries_itself_under_its_id(cluster: LocalCluster) -> None:
         shop.charge.delay(7, 9).get(WITHIN_S)
 
 
-def test_errors_are_retried_as_the_decorator_says(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_autoretry_for_retries_up_to_max_retries(cluster: LocalCluster, tmp_path: Path) -> None:
     assert shop.flaky.delay(str(tmp_path), 3).get(WITHIN_S) == 3
     with pytest.raises(shop.ShopError, match=r"^run 6$"):
         shop.flaky.delay(str(tmp_path), 9).get(WITHIN_S)
 
 
-def test_a_countdown_is_waited_and_expiry_is_kept(cluster: LocalCluster) -> None:
+def test_countdown_delays_a_task_and_expires_revokes_it(cluster: LocalCluster) -> None:
     began = time.time()
     late = shop.add.apply_async((1,), countdown=1.5)
     never = shop.add.apply_async((1,), countdown=0.5, expires=0.4)
@@ -87,12 +87,12 @@ def test_a_countdown_is_waited_and_expiry_is_kept(cluster: LocalCluster) -> None
         never.get(WITHIN_S)
 
 
-def test_a_running_task_is_followed_and_terminated(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_running_task_reports_progress_and_can_be_terminated(cluster: LocalCluster, tmp_path: Path) -> None:
     result, other = shop.slow.delay(str(tmp_path / "end")), shop.slow.delay(str(tmp_path / "never"))
     told = {"current": 3, "total": 10, "what": "rows"}
     until(lambda: result.state == "PROGRESS" and result.info == told, "the state that the task tells")
     until(lambda: other.handle.status().state is TaskState.RUNNING, "the other one runs")
-    result.revoke()  # leaves alone what runs
+    result.revoke()  # does not affect a running task
     other.revoke(terminate=True)
     (tmp_path / "end").touch()
     assert result.get(WITHIN_S) is None  # ignore_result
@@ -131,7 +131,7 @@ def test_inspect_lists_nodes_and_their_tasks(cluster: LocalCluster, tmp_path: Pa
 
 
 @pytest.mark.parametrize(("task", "state", "runs"), [(shop.once, "FAILURE", 1), (shop.late, "SUCCESS", 2)])
-def test_a_run_whose_node_dies_begins_again_only_with_acks_late(
+def test_a_task_reruns_after_its_node_dies_only_with_acks_late(
     cluster: LocalCluster, tmp_path: Path, task: Any, state: str, runs: int
 ) -> None:
     result = task.delay(str(tmp_path))
