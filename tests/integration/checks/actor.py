@@ -1,7 +1,7 @@
-"""One attempt of a task in a process of its own, which a test can stop or kill at every named point.
+"""Runs one attempt of a task in its own process, which a test can pause or kill at named points.
 
-`python actor.py HANDLER KEY ATTEMPT [PLACE ..]`. At a point it says ["at", point] and waits for ["go"]; at its end it says ["over", what
-was raised or ""].
+Usage: `python actor.py HANDLER KEY ATTEMPT [ARGUMENT ...]`. At each point it prints ["at", point] and waits for ["go"].
+When it finishes, it prints ["over", error], where the error is "" if nothing was raised.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ HERE = Path(__file__).parent
 
 
 class Attempt(LineProcess):
-    """One attempt of a task, stopped at its first point."""
+    """One attempt of a task, paused at its first point."""
 
     def __init__(self, errors: Path, handler: str, context: Context, *places: object) -> None:
         super().__init__(
@@ -25,13 +25,13 @@ class Attempt(LineProcess):
         return self
 
     def reach(self, point: str) -> Attempt:
-        """Lets it go on until it is at this point."""
+        """Let the attempt run until it reaches `point`."""
         while self.point != point:
             self.point = str(self.go().wait("at")[0])
         return self
 
     def finish(self) -> str:
-        """Lets it go on to its end: what it raised, "" for nothing."""
+        """Let the attempt finish, and return the error that it raised, or ""."""
         while True:
             line = self.go().wait_line("at", "over")
             if line[0] == "over":
@@ -42,7 +42,7 @@ Start = Callable[..., Attempt]
 
 
 class Service:
-    """The HTTP service and what it did."""
+    """The HTTP service process and the effects that it has recorded."""
 
     def __init__(self, folder: Path) -> None:
         self._log = folder / "effects"

@@ -1,4 +1,4 @@
-"""The real things that checks ask, each in a process of its own, and the attempts that are killed beside them."""
+"""Fixtures for the servers that checks query, and for task attempts that tests can kill."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.integration.checks.postgres_server import PostgresMissing, PostgresSe
 
 @pytest.fixture
 def attempt(tmp_path: Path) -> Iterator[Start]:
-    """Starts attempts: `attempt("sqlite", context, path)`."""
+    """Return a function that starts an attempt: `attempt("sqlite", context, path)`."""
     with contextlib.ExitStack() as stack:
 
         def start(handler: str, context: Context, *places: object) -> Attempt:

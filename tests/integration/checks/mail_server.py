@@ -1,4 +1,4 @@
-"""A real SMTP and IMAP server for tests: GreenMail, a single jar, fetched once from Maven Central like Kafka's, and a Java to run it."""
+"""A real SMTP and IMAP server for tests: GreenMail, a single jar that is downloaded once from Maven Central."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _RESOLVE = (
 
 
 class MailMissing(Exception):
-    """The mail server cannot be had; the text says why."""
+    """The mail server is not available; the message says why."""
 
 
 def jar() -> Path:
-    """Raises MailMissing."""
+    """Return the path of the jar, downloading it if necessary. Raises MailMissing."""
     kept = cache_directory() / f"greenmail-standalone-{VERSION}.jar"
     if kept.exists():
         return kept
@@ -54,7 +54,7 @@ def jar() -> Path:
 
 
 class MailServer:
-    """One mailbox; mails are in memory, so `stop` loses them."""
+    """A server with one mailbox. Mail is kept in memory, so `stop` loses it."""
 
     def __init__(self, log: Path) -> None:
         self._log = log
@@ -76,7 +76,7 @@ class MailServer:
             while not _answers(port):
                 assert self._process.poll() is None, self._log.read_text()[-2000:]
                 assert time.monotonic() < end_s, self._log.read_text()[-2000:]
-        # A mail that came before its user was made would make another one, with another password.
+        # A mail that arrived before its user exists would create that user with a different password.
         while not _knows_user(self.imap_port):
             assert time.monotonic() < end_s, self._log.read_text()[-2000:]
 

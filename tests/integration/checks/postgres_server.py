@@ -1,6 +1,7 @@
-"""A real PostgreSQL for tests: the machine's programs, a data directory of its own, a socket file instead of a port.
+"""A real PostgreSQL server for tests, with its own data directory and a Unix socket instead of a port.
 
-PostgreSQL refuses to run as root, so there it runs as "nobody"; what that user may not read (an environment in root's home) is copied.
+PostgreSQL refuses to run as root, so under root it runs as "nobody". An installation that this user cannot read, such
+as one in root's home directory, is copied first.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class PostgresMissing(Exception):
 
 
 def binaries() -> Path:
-    """The folder with `initdb` and `postgres`: of the PATH, else Debian's newest. Raises PostgresMissing."""
+    """Return the folder with `initdb` and `postgres`, from the PATH or else Debian's newest. Raises PostgresMissing."""
     found = shutil.which("postgres")
     versions = [folder for folder in DEBIAN.glob("*") if folder.name.isdecimal()]
     newest_first = sorted(versions, key=lambda folder: int(folder.name), reverse=True)
@@ -97,7 +98,7 @@ class PostgresServer:
             assert time.monotonic() < end_s, log_so_far
 
     def stop(self) -> None:
-        """At once, with all connections."""
+        """Stop the server immediately, dropping all connections."""
         if self._process is not None:
             self._process.send_signal(signal.SIGQUIT)
             self._process.wait(20)

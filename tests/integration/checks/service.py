@@ -1,7 +1,7 @@
-"""A small real HTTP service, as a process: `python service.py LOG` prints ["port", n].
+"""A small HTTP service for the tests of checks. `python service.py LOG` starts it and prints ["port", n].
 
-Every effect is a line in LOG, on the disk before the answer. /charges knows idempotency keys and charges once for each; /messages sends
-each message that it gets. Under /sick it answers badly in every way.
+Each effect is synced to LOG as one line before the response is sent. /charges charges once per idempotency key,
+/messages sends every message that it receives, and the paths under /sick return faulty responses.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class Server(ThreadingHTTPServer):
     daemon_threads = True
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Callers hang up on purpose here."""
+        """Ignore errors, because clients in these tests disconnect on purpose."""
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""checks.async_sql with psycopg, aiosqlite and asyncpg: the same row as checks.sql, for coroutines."""
+"""Tests `checks.async_sql`, the asyncio version of `checks.sql`, with psycopg, aiosqlite and asyncpg."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ EFFECTS = "CREATE TABLE IF NOT EXISTS effects (task_key BIGINT)"
 
 @pytest.fixture(params=["aiosqlite", "psycopg", "asyncpg"])
 def connect(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[], Any]:
-    """Gives a new asynchronous connection."""
+    """Return a function that opens an asynchronous connection."""
     if request.param == "aiosqlite":
         aiosqlite = pytest.importorskip("aiosqlite")
         return lambda: aiosqlite.connect(tmp_path / "shop.db")
@@ -109,7 +109,7 @@ def test_a_connection_without_a_transaction_is_refused(postgres_server: Postgres
     run(story())
 
 
-def test_marks_of_both_forms_are_understood_by_both(tmp_path: Path) -> None:
+def test_sync_and_async_checks_read_the_same_marks(tmp_path: Path) -> None:
     aiosqlite = pytest.importorskip("aiosqlite")
     path = tmp_path / "shop.db"
     plain = checks.sql(lambda: sqlite3.connect(path))
@@ -120,7 +120,7 @@ def test_marks_of_both_forms_are_understood_by_both(tmp_path: Path) -> None:
     assert run(ask_async(plain, task(2))).answer is Answer.NOT_DONE
 
 
-def test_a_data_base_that_is_down_or_silent_is_unknown(tmp_path: Path) -> None:
+def test_an_unreachable_or_hanging_database_yields_unknown(tmp_path: Path) -> None:
     psycopg = pytest.importorskip("psycopg")
     down = checks.async_sql(lambda: psycopg.AsyncConnection.connect(f"host={tmp_path}", connect_timeout=2))
     assert run(ask_async(down, task(1))).answer is Answer.UNKNOWN

@@ -1,4 +1,4 @@
-"""checks.callback against a real service of short messages that has no idempotency keys."""
+"""Tests `checks.callback` against an SMS service that has no idempotency keys."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def check_of(service: Service) -> checks.callback:
 
 
 @pytest.mark.parametrize(("point", "expected"), [("began", Answer.NOT_DONE), ("sent", Answer.DONE)])
-def test_the_check_tells_what_an_attempt_had_sent_when_it_was_killed(
+def test_check_reports_whether_a_killed_attempt_sent_its_message(
     service: Service, attempt: Start, point: str, expected: Answer
 ) -> None:
     attempt("sms", task(7), service.url).reach(point).kill()
@@ -32,14 +32,14 @@ def test_the_check_tells_what_an_attempt_had_sent_when_it_was_killed(
     assert ask(check_of(service), task(7)).answer is expected
 
 
-def test_an_observing_check_cannot_exclude_what_comes_after_it_and_says_so(service: Service, attempt: Start) -> None:
+def test_callback_check_does_not_fence_a_late_attempt(service: Service, attempt: Start) -> None:
     check = check_of(service)
     late = attempt("sms", task(7), service.url)
     assert ask(check, task(7)).answer is Answer.NOT_DONE
 
     late.finish()
 
-    assert ask(check, task(7)).answer is Answer.DONE  # who had waited settle_s had seen it
+    assert ask(check, task(7)).answer is Answer.DONE  # waiting for settle_s would have revealed the effect
     assert (check.is_fencing, check.settle_s) == (False, 5)
 
 

@@ -1,4 +1,4 @@
-"""checks.email against a real SMTP and IMAP server: a mail is found by the id that follows from the task's key."""
+"""Tests `checks.email` against a real mail server. It finds a mail by a Message-ID derived from the task's key."""
 
 from __future__ import annotations
 
@@ -40,18 +40,18 @@ def make(mail: MailServer, **options: object) -> checks.email:
 
 @pytest.fixture
 def context() -> Context:
-    """A task of this test alone: the mailbox is shared."""
+    """Return a context with a new key, because all tests share the mailbox."""
     return task(next(keys))
 
 
 def eventually_done(check: checks.email, context: Context) -> None:
-    """A mail that was accepted is on its way for a moment: what settle_s is for."""
+    """Wait until the check reports done. Delivery takes a moment, which is why `settle_s` exists."""
     end_s = time.monotonic() + 20
     while ask(check, context).answer is not Answer.DONE:
         assert time.monotonic() < end_s, ask(check, context)
 
 
-def test_the_check_tells_what_an_attempt_had_sent_when_it_was_killed(
+def test_check_reports_whether_a_killed_attempt_sent_its_mail(
     mail: MailServer, check: checks.email, attempt: Start, context: Context
 ) -> None:
     early, sent = context, task(next(keys))
@@ -62,7 +62,7 @@ def test_the_check_tells_what_an_attempt_had_sent_when_it_was_killed(
     assert ask(check, early).answer is Answer.NOT_DONE
 
 
-def test_a_mail_that_comes_after_the_check_is_not_excluded_and_the_check_says_so(
+def test_email_check_does_not_fence_a_late_attempt(
     mail: MailServer, check: checks.email, attempt: Start, context: Context
 ) -> None:
     late = attempt("email", context, mail.smtp_port, ADDRESS)
@@ -76,10 +76,10 @@ def test_a_mail_that_comes_after_the_check_is_not_excluded_and_the_check_says_so
 
 
 @pytest.mark.parametrize(("others", "expected"), [(1, Answer.NOT_DONE), (21, Answer.UNKNOWN)])
-def test_a_mail_whose_id_only_contains_the_one_looked_for_is_another_mail(
+def test_a_partial_message_id_match_is_not_accepted(
     mail: MailServer, check: checks.email, context: Context, others: int, expected: Answer
 ) -> None:
-    # Given a mail with an id that a search for a part of the text finds too, and one after it
+    # Given mails that a substring search for the ID also finds, followed by another mail
     after = task(next(keys))
     wanted = check.message_id(context)
     with smtplib.SMTP("127.0.0.1", mail.smtp_port, timeout=10) as smtp:
@@ -90,7 +90,7 @@ def test_a_mail_whose_id_only_contains_the_one_looked_for_is_another_mail(
     assert ask(check, context).answer is expected
 
 
-def test_it_talks_tls_and_trusts_no_unknown_server(
+def test_check_uses_tls_and_rejects_an_untrusted_certificate(
     mail: MailServer, check: checks.email, attempt: Start, context: Context
 ) -> None:
     attempt("email", context, mail.smtp_port, ADDRESS).finish()
@@ -107,7 +107,7 @@ def test_it_talks_tls_and_trusts_no_unknown_server(
 @pytest.mark.parametrize(
     "wrong", [{"password": "wr0ng-pass-word"}, {"mailbox": "No Such Box"}, {"user": "nobody"}, {"port": 1}]
 )
-def test_what_the_server_refuses_is_unknown_and_shows_no_password(
+def test_a_rejected_request_yields_unknown_without_leaking_the_password(
     mail: MailServer, wrong: dict[str, object], context: Context
 ) -> None:
     check = make(mail, **wrong)
@@ -126,7 +126,7 @@ def test_a_password_may_come_from_a_function(mail: MailServer, context: Context)
     assert len(asked) == 1
 
 
-def test_a_server_that_hangs_is_unknown_in_time(mail: MailServer, context: Context) -> None:
+def test_a_hanging_server_yields_unknown_after_the_timeout(mail: MailServer, context: Context) -> None:
     check = make(mail, timeout_s=0.5)
     os.kill(mail.pid, signal.SIGSTOP)
     try:
@@ -139,7 +139,7 @@ def test_a_server_that_hangs_is_unknown_in_time(mail: MailServer, context: Conte
     assert ask(make(mail), context).answer is Answer.NOT_DONE
 
 
-def test_the_archive_mailbox_is_not_touched_by_being_asked(
+def test_check_does_not_mark_mail_as_read(
     mail: MailServer, check: checks.email, attempt: Start, context: Context
 ) -> None:
     attempt("email", context, mail.smtp_port, ADDRESS).finish()

@@ -1,4 +1,4 @@
-"""The examples do what they say, against the real things, run as tasks; and a refused attempt ends well in a real worker."""
+"""Runs the examples in examples/checks against real servers, and tests how a real worker reports a fenced attempt."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Example = Callable[..., Any]
 
 @pytest.fixture
 def example(monkeypatch: pytest.MonkeyPatch) -> Iterator[Example]:
-    """Imports an example anew, with these environment variables."""
+    """Return a function that imports an example afresh with the given environment variables."""
     known = set(sys.modules)
 
     def load(name: str, **environment: object) -> Any:
@@ -118,7 +118,7 @@ def test_email_invoice(example: Example, mail: MailServer) -> None:
     run(module.send_invoice, "customer@example.org", "500 cents", key=7)
 
     while ask(module.invoiced, task(7)).answer is Answer.NOT_DONE:
-        pass  # accepted and on its way; the time limit of the test ends it
+        pass  # the mail is being delivered; the test's timeout bounds this loop
     assert ask(module.invoiced, task(7)).answer is Answer.DONE
 
 
@@ -135,7 +135,7 @@ def test_sms_callback(example: Example, service: Service) -> None:
 
 
 def run_twice(module: str, handler: str, key: int) -> list[Outcome]:
-    """Two attempts of one task in a real executor, one after the other."""
+    """Run two attempts of one task in a real executor, one after the other."""
     outcomes: list[Outcome] = []
     came = threading.Semaphore(0)
 
@@ -152,7 +152,7 @@ def run_twice(module: str, handler: str, key: int) -> list[Outcome]:
     return outcomes
 
 
-def test_a_refused_attempt_is_a_failed_run_that_the_check_then_calls_done(example: Example, tmp_path: Path) -> None:
+def test_a_fenced_attempt_fails_and_its_check_reports_done(example: Example, tmp_path: Path) -> None:
     module = example("sqlite_payment", SHOP_DB=shop(tmp_path / "shop.db"))
 
     first, second = run_twice(module.__name__, "record_payment", 7)
@@ -162,7 +162,7 @@ def test_a_refused_attempt_is_a_failed_run_that_the_check_then_calls_done(exampl
     assert ask(module.paid, task(7)).answer is Answer.DONE
 
 
-def test_a_refused_coroutine_is_a_failed_run_and_its_loop_lives_on(
+def test_a_fenced_async_attempt_fails_without_stopping_the_event_loop(
     example: Example, postgres_server: PostgresServer
 ) -> None:
     psycopg = pytest.importorskip("psycopg")

@@ -1,4 +1,4 @@
-"""checks.file: a file that is there once and whole, or a mark around something that cannot be asked."""
+"""Tests `checks.file`, which writes a file atomically and once, or marks an effect that cannot be queried."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 @pytest.mark.parametrize(
     ("point", "expected"), [("began", Answer.NOT_DONE), ("written", Answer.NOT_DONE), ("named", Answer.DONE)]
 )
-def test_a_result_is_there_whole_or_not_at_all_when_its_attempt_is_killed(
+def test_a_killed_attempt_leaves_a_complete_file_or_none(
     tmp_path: Path, attempt: Start, point: str, expected: Answer
 ) -> None:
     check = checks.file(tmp_path / "result-{key}")
@@ -29,8 +29,8 @@ def test_a_result_is_there_whole_or_not_at_all_when_its_attempt_is_killed(
     assert ask(check, task(77)).answer is Answer.NOT_DONE
 
 
-def test_a_result_that_comes_after_the_check_changes_nothing(tmp_path: Path, attempt: Start) -> None:
-    # Given an attempt that was paused before its file got its name, and a second one that the check let run
+def test_a_late_attempt_cannot_overwrite_the_file(tmp_path: Path, attempt: Start) -> None:
+    # Given an attempt paused before it publishes its file, and a second attempt that the check allowed
     path = tmp_path / "result-{key}"
     check = checks.file(path)
     late = attempt("write_file", task(7), path).reach("written")
@@ -42,7 +42,7 @@ def test_a_result_that_comes_after_the_check_changes_nothing(tmp_path: Path, att
     assert [each.name for each in tmp_path.glob(".*")] == []
 
 
-def test_the_next_attempt_tidies_up_what_a_killed_one_left(tmp_path: Path, attempt: Start) -> None:
+def test_the_next_attempt_removes_the_partial_file_of_a_killed_attempt(tmp_path: Path, attempt: Start) -> None:
     path = tmp_path / "result-{key}"
     attempt("write_file", task(7), path).reach("written").kill()
     assert (tmp_path / ".result-7.1.part").exists()
@@ -56,7 +56,7 @@ def test_the_next_attempt_tidies_up_what_a_killed_one_left(tmp_path: Path, attem
     ("point", "expected"),
     [("began", Answer.NOT_DONE), ("begun", Answer.UNKNOWN), ("effect", Answer.UNKNOWN), ("ended", Answer.DONE)],
 )
-def test_what_cannot_be_asked_is_unknown_between_begun_and_ended(
+def test_an_attempt_killed_inside_a_once_block_yields_unknown(
     tmp_path: Path, attempt: Start, point: str, expected: Answer
 ) -> None:
     path = tmp_path / "printed-{key}"
@@ -82,7 +82,7 @@ def test_a_late_attempt_never_enters_the_block_that_another_has_entered(
     assert ask(checks.file(path), task(7)).answer is Answer.DONE
 
 
-def test_only_its_own_begun_mark_is_withdrawn(tmp_path: Path) -> None:
+def test_an_attempt_can_withdraw_only_its_own_start_marker(tmp_path: Path) -> None:
     check = checks.file(tmp_path / "printed-{key}")
 
     def refused_by_the_printer() -> None:
@@ -103,16 +103,14 @@ def test_only_its_own_begun_mark_is_withdrawn(tmp_path: Path) -> None:
     assert ask(check, task(7)).answer is Answer.DONE
 
 
-def test_an_effect_whose_begun_mark_was_removed_by_hand_is_done_all_the_same(tmp_path: Path) -> None:
+def test_an_effect_is_done_even_if_its_start_marker_was_deleted(tmp_path: Path) -> None:
     check = checks.file(tmp_path / "printed-{key}")
     with check.once(task(7)):
         (tmp_path / "printed-7.begun").unlink()
     assert ask(check, task(7)).answer is Answer.DONE
 
 
-def test_a_mark_that_is_renamed_between_the_two_looks_is_not_missed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_marker_renamed_between_two_stat_calls_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     check = checks.file(tmp_path / "printed-{key}")
     begun, final = tmp_path / "printed-7.begun", tmp_path / "printed-7"
     begun.touch()
@@ -129,7 +127,7 @@ def test_a_mark_that_is_renamed_between_the_two_looks_is_not_missed(
     assert ask(check, task(7)).answer is Answer.DONE
 
 
-def test_a_folder_that_is_not_there_is_unknown_and_is_not_made(tmp_path: Path) -> None:
+def test_a_missing_folder_yields_unknown_and_is_not_created(tmp_path: Path) -> None:
     check = checks.file(tmp_path / "mounted" / "{key}")
 
     answer, why = ask(check, task(7))
@@ -141,7 +139,7 @@ def test_a_folder_that_is_not_there_is_unknown_and_is_not_made(tmp_path: Path) -
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_result_that_fails_half_way_leaves_nothing(tmp_path: Path) -> None:
+def test_a_failed_write_leaves_no_file(tmp_path: Path) -> None:
     check = checks.file(tmp_path / "{key}.csv", scope="shop")
 
     def half() -> None:

@@ -1,4 +1,4 @@
-"""checks.http against a real HTTP service: its answer, its silence, and what it excludes."""
+"""Tests `checks.http` against a real HTTP service: responses, timeouts and fencing."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TOKEN = "t0p-s3cret-token"
 
 
 @pytest.mark.parametrize(("point", "expected"), [("began", Answer.NOT_DONE), ("sent", Answer.DONE)])
-def test_the_check_tells_what_an_attempt_had_sent_when_it_was_killed(
+def test_check_reports_whether_a_killed_attempt_sent_its_request(
     service: Service, attempt: Start, point: str, expected: Answer
 ) -> None:
     attempt("charge", task(7), service.url).reach(point).kill()
@@ -37,7 +37,7 @@ def test_a_request_that_comes_after_the_check_has_no_second_effect(service: Serv
 
 
 @pytest.mark.parametrize("how", ["silent", "dripping"])
-def test_a_service_that_does_not_come_to_an_end_is_unknown_in_time(service: Service, how: str) -> None:
+def test_an_unfinished_response_yields_unknown_after_the_timeout(service: Service, how: str) -> None:
     check = checks.http(f"{service.url}/sick/{how}?{PLACE}", timeout_s=0.5)
 
     answer, why = ask(check, task(7))
@@ -49,12 +49,12 @@ def test_a_service_that_does_not_come_to_an_end_is_unknown_in_time(service: Serv
 @pytest.mark.parametrize(
     "how", ["cut", "gone", "nonsense", "moved", "huge", "500", "401", "403", "202", "204", "410", "429"]
 )
-def test_whatever_else_a_service_says_is_unknown(service: Service, how: str) -> None:
+def test_any_other_response_yields_unknown(service: Service, how: str) -> None:
     check = checks.http(f"{service.url}/sick/{how}?{PLACE}", read=lambda status, body: status == 200 or None)
     by_status = checks.http(f"{service.url}/sick/{how}?{PLACE}")
 
     assert ask(check, task(7)).answer is Answer.UNKNOWN
-    if how not in ("cut", "huge"):  # these have a good status, and nothing else was asked for
+    if how not in ("cut", "huge"):  # these return status 200, and `by_status` ignores the body
         answer, why = ask(by_status, task(7))
         assert answer is Answer.UNKNOWN
         status = {"moved": "302"}.get(how, how)
@@ -73,7 +73,7 @@ def test_a_service_that_is_down_or_paused_is_unknown(service: Service, attempt: 
     assert ask(checks.http(f"http://no-such-host.invalid/{PLACE}"), task(7)).answer is Answer.UNKNOWN
 
 
-def test_statuses_are_mapped_as_told(service: Service) -> None:
+def test_custom_status_codes_map_to_done_and_not_done(service: Service) -> None:
     check = checks.http(f"{service.url}/sick/410?{PLACE}", done=[204], not_done=[404, 410])
     other = checks.http(f"{service.url}/sick/204?{PLACE}", done=[204])
 
@@ -116,7 +116,7 @@ def test_credentials_do_not_follow_a_redirect(service: Service) -> None:
     assert ask(check, task(7)) == (Answer.UNKNOWN, f"{service.url}/sick/moved answered 302")
 
 
-def test_an_event_loop_turns_while_a_service_is_silent(service: Service) -> None:
+def test_a_hanging_service_does_not_block_the_event_loop(service: Service) -> None:
     check = checks.http(f"{service.url}/sick/silent?{PLACE}", timeout_s=5)
 
     async def story() -> tuple[checks.CheckResult, int]:

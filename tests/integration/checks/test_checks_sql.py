@@ -1,4 +1,4 @@
-"""checks.sql against a SQLite file and a real PostgreSQL: the row answers for the effect, and of two attempts one is refused."""
+"""Tests `checks.sql` on SQLite and PostgreSQL: the mark commits with the effect, and fences a second attempt."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.integration
 
 
 class Store:
-    """One data base: a check that asks it, attempts that write to it, the effects in it."""
+    """A database, with its check and methods to start attempts and read their effects."""
 
     def __init__(self, kind: str, place: str, connect: Callable[[], Any], attempt: Start) -> None:
         self.kind, self.place, self.connect, self._attempt = kind, place, connect, attempt
@@ -43,7 +43,7 @@ class Store:
         return ask(self.check, task(key, 2)).answer
 
     def effects(self, key: int) -> list[int]:
-        """The attempts whose effect is there."""
+        """Return the numbers of the attempts whose effect was committed."""
         return [row[0] for row in self.run(f"SELECT attempt FROM effects WHERE task_key = {key}")]
 
 
@@ -61,7 +61,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path, attempt: Start) -> Sto
     ("point", "expected", "effects"),
     [("began", Answer.NOT_DONE, []), ("marked", Answer.NOT_DONE, []), ("committed", Answer.DONE, [1])],
 )
-def test_the_check_tells_what_an_attempt_had_done_when_it_was_killed(
+def test_check_reports_whether_a_killed_attempt_committed(
     store: Store, point: str, expected: Answer, effects: list[int]
 ) -> None:
     store.attempt(7, 1).reach(point).kill()
@@ -71,7 +71,7 @@ def test_the_check_tells_what_an_attempt_had_done_when_it_was_killed(
     assert store.answer(8) is Answer.NOT_DONE
 
 
-def test_an_attempt_that_comes_after_the_check_is_refused_with_its_effect(store: Store) -> None:
+def test_a_late_attempt_is_fenced_and_rolled_back(store: Store) -> None:
     late = store.attempt(7, 1)
     assert store.answer(7) is Answer.NOT_DONE
     assert store.attempt(7, 2).finish() == ""
@@ -85,7 +85,7 @@ def test_an_attempt_whose_transaction_was_open_at_the_check_excludes_the_next(st
     # Given an attempt that was paused before its commit, and a second one that the check let run
     late = store.attempt(7, 1).reach("marked")
     assert store.answer(7) is Answer.NOT_DONE
-    second = store.attempt(7, 2).go()  # waits in the data base for the first
+    second = store.attempt(7, 2).go()  # blocks in the database until the first one ends
 
     late.reach("committed")
 
@@ -123,7 +123,7 @@ def test_scopes_keep_two_clusters_apart_in_one_table(store: Store) -> None:
     assert [ask(each, task(1)).answer for each in (shop, depot)] == [Answer.DONE, Answer.NOT_DONE]
 
 
-def test_mark_stands_in_a_transaction_of_the_handlers_own(store: Store) -> None:
+def test_mark_joins_the_transaction_of_the_handler(store: Store) -> None:
     with contextlib.closing(store.connect()) as connection:
         store.check.mark(connection, task(1))
         connection.rollback()
@@ -136,7 +136,7 @@ def test_mark_stands_in_a_transaction_of_the_handlers_own(store: Store) -> None:
     assert store.answer(1) is Answer.DONE
 
 
-def test_a_swallowed_refusal_is_not_committed_by_except_exception(store: Store) -> None:
+def test_except_exception_does_not_catch_already_marked(store: Store) -> None:
     def careless() -> None:
         with store.check.transaction(task(1)) as connection:
             try:
@@ -149,7 +149,7 @@ def test_a_swallowed_refusal_is_not_committed_by_except_exception(store: Store) 
     assert store.answer(1) is Answer.NOT_DONE
 
 
-def test_a_sqlite_connection_that_commits_by_itself_is_refused(tmp_path: Path) -> None:
+def test_a_sqlite_connection_in_autocommit_mode_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "shop.db"
     check = checks.sql(lambda: sqlite3.connect(path))
     with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as connection:
@@ -161,7 +161,7 @@ def test_a_sqlite_connection_that_commits_by_itself_is_refused(tmp_path: Path) -
     assert ask(check, task(1)).answer is Answer.DONE
 
 
-def test_a_postgres_connection_that_commits_by_itself_is_refused(postgres_server: PostgresServer) -> None:
+def test_a_postgres_connection_in_autocommit_mode_is_refused(postgres_server: PostgresServer) -> None:
     psycopg = pytest.importorskip("psycopg")
     check = checks.sql(lambda: psycopg.connect(postgres_server.dsn), table="commits_itself")
     with psycopg.connect(postgres_server.dsn, autocommit=True) as connection:
@@ -207,12 +207,12 @@ def test_a_postgres_that_is_down_is_unknown_and_shows_no_password(postgres_serve
     assert ask(check, task(1)).answer is Answer.DONE
 
 
-def test_a_sqlite_file_that_is_not_there_is_unknown(tmp_path: Path) -> None:
+def test_a_missing_sqlite_file_yields_unknown(tmp_path: Path) -> None:
     check = checks.sql(lambda: sqlite3.connect(f"file:{tmp_path}/gone.db?mode=rw", uri=True))
     assert ask(check, task(1)).answer is Answer.UNKNOWN
 
 
-def test_a_sqlite_file_that_another_writes_for_too_long_is_unknown(tmp_path: Path) -> None:
+def test_a_locked_sqlite_file_yields_unknown(tmp_path: Path) -> None:
     check = checks.sql(lambda: sqlite3.connect(tmp_path / "shop.db", timeout=0.1))
     check.prepare()
     with contextlib.closing(sqlite3.connect(tmp_path / "shop.db", isolation_level=None)) as other:
@@ -224,7 +224,7 @@ def test_a_sqlite_file_that_another_writes_for_too_long_is_unknown(tmp_path: Pat
     assert ask(check, task(1)).answer is Answer.NOT_DONE
 
 
-def test_who_may_not_make_tables_uses_one_that_is_there(postgres_server: PostgresServer) -> None:
+def test_a_role_without_create_privilege_uses_an_existing_table(postgres_server: PostgresServer) -> None:
     psycopg = pytest.importorskip("psycopg")
     checks.sql(lambda: psycopg.connect(postgres_server.dsn), table="made_before").prepare()
     with psycopg.connect(postgres_server.dsn) as connection:
@@ -242,7 +242,7 @@ def test_who_may_not_make_tables_uses_one_that_is_there(postgres_server: Postgre
 
 @pytest.fixture
 def clean(postgres_server: PostgresServer) -> str:
-    """A PostgreSQL with a table of effects."""
+    """Create an empty table of effects in PostgreSQL, and return the DSN."""
     psycopg = pytest.importorskip("psycopg")
     with psycopg.connect(postgres_server.dsn) as connection:
         connection.execute("DROP TABLE IF EXISTS effects")
@@ -250,7 +250,7 @@ def clean(postgres_server: PostgresServer) -> str:
     return str(postgres_server.dsn)
 
 
-def test_many_processes_that_make_the_table_at_once_all_pass(clean: str, attempt: Start) -> None:
+def test_concurrent_table_creation_succeeds_in_every_process(clean: str, attempt: Start) -> None:
     psycopg = pytest.importorskip("psycopg")
     with psycopg.connect(clean) as connection:
         connection.execute("DROP TABLE IF EXISTS quorate_marks")

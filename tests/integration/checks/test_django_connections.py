@@ -1,4 +1,4 @@
-"""A worker closes Django's database connections around each task, in each of its forms."""
+"""Every type of worker closes Django's database connections around each task."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_a_lost_session_fails_one_task_and_no_connection_stays_open(site: Site, 
     until(lambda: site.sessions() == 0, "connections stay open")
 
 
-def test_the_same_holds_for_checks_and_start_hooks(site: Site) -> None:
+def test_connections_are_closed_after_checks_and_start_hooks(site: Site) -> None:
     runner = site.start(Form.PROCESS)
     until(lambda: site.sessions() == 0, "the connection of the start hook stays open")
     answers = [value(runner, runner.run(check_name("query"), sql)) for sql in (ENDS_ITS_SESSION, "SELECT 1")]
