@@ -1,4 +1,4 @@
-"""What the contract of clients submits, on a cluster and in memory. Effects are lines in a file, as a node runs them in other processes."""
+"""Handlers for the client contract tests. They record effects in a file, because a node runs them in other processes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ QUICK = Retry(max_attempts=3, base_s=0.01, cap_s=0.02)
 
 
 def note(folder: str, word: object) -> int:
-    """-> how many there are."""
+    """Append a line to the notes, and return the number of notes."""
     with (Path(folder) / "notes").open("a") as notes:
         notes.write(f"{word}\n")
     return len(noted(folder))
@@ -86,7 +86,7 @@ def was_paid(folder: str, is_paid: bool) -> bool:
 
 @handler(guarantee="exactly-once", check=was_paid, settle_s=0.1, retry=QUICK)
 def contract_pays(folder: str, is_paid: bool) -> None:
-    """Fails at first, after its effect or before."""
+    """Fail the first attempt: after the effect if `is_paid`, otherwise before it."""
     if is_paid or note(folder, "tried") > 1:
         note(folder, "paid")
     if noted(folder)[-1] == "tried" or is_paid:

@@ -1,4 +1,4 @@
-"""A cluster in memory behind a real port, for programs in other processes: what they are answered comes over gRPC. It runs no tasks."""
+"""Serves an in-memory cluster over gRPC on a real port, for clients in other processes. It runs no tasks."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ import grpc
 
 @contextmanager
 def served(cluster: Any) -> Iterator[str]:
-    """-> its address."""
+    """Serve the cluster, and yield its address."""
     from quorate.cluster.rpc.quorate_pb2_grpc import add_QuorateServicer_to_server
     from quorate.cluster.server.servicer import Servicer
 
-    server = grpc.server(ThreadPoolExecutor(1))  # one call at a time, as the cluster asks for
+    server = grpc.server(ThreadPoolExecutor(1))  # the in-memory cluster is not thread-safe
     add_QuorateServicer_to_server(Servicer(cluster), server)  # type: ignore[no-untyped-call]
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()

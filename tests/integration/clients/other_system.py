@@ -1,7 +1,7 @@
-"""Makes this interpreter look like one on macOS or Windows, as far as the standard library and others' packages go on to work, and then
-tries what a developer does there: `python -m tests.integration.clients.other_system win32 FOLDER`.
+"""Simulates macOS or Windows in this interpreter, and then uses Quorate as a developer would there.
 
-What is hidden was never seen by Quorate, which is imported afterwards. The libraries that it carries there have builds for these systems.
+Usage: `python -m tests.integration.clients.other_system win32 FOLDER`. Platform-specific names are removed before
+Quorate is imported. Third-party libraries are imported first, because they have their own builds for these systems.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ POSIX_MODULES = frozenset(["fcntl", "resource", "termios", "tty", "pty", "pwd", 
 
 
 class _Hidden:
-    """For `sys.meta_path`."""
+    """An import hook for `sys.meta_path` that hides the POSIX-only modules."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> None:
@@ -98,7 +98,7 @@ def _without_proc(real: Any) -> Any:
 
 
 def main(words: Sequence[str]) -> None:
-    """Prints what the parts that need Linux say."""
+    """Use the portable features, and print the errors of the features that need Linux."""
     system, folder = words
     pretend(system)
 

@@ -1,4 +1,4 @@
-"""What holds for every client: the same calls on a cluster of one node and on a cluster in memory, with the same answers and errors."""
+"""The client contract: a one-node cluster and the in-memory cluster give the same results and errors."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ WITHIN_S = 30.0
 
 
 class OnCluster:
-    """One node. `kafka`: its address, or the properties of a secured one."""
+    """A one-node cluster. `kafka` is the broker's address, or the client properties of a secured broker."""
 
     def __init__(self, folder: Path, kafka: str | Mapping[str, str]) -> None:
         config = None
@@ -74,7 +74,7 @@ class OnCluster:
         self.client.resume(f"handler:{handler}")
 
     def let_pass(self, seconds: float) -> None:
-        """A part of the time that somebody waits."""
+        """Sleep for a short part of `seconds`; callers poll."""
         time.sleep(min(seconds, 0.05))
 
     def close(self) -> None:
@@ -108,7 +108,7 @@ World = OnCluster | InMemory
 
 @pytest.fixture(scope="module")
 def kafka_secured(kafka_parts: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
-    """The properties of a client of a secured broker."""
+    """Start a secured broker, and yield its client properties."""
     secured = SecuredKafka(tmp_path_factory.mktemp("secured"))
     try:
         secured.start()
@@ -164,7 +164,7 @@ def until(world: World, is_so: Callable[[], object]) -> None:
         world.let_pass(0.5)
 
 
-def test_values_travel_and_come_back_as_they_are_sent(client: Client) -> None:
+def test_arguments_and_results_survive_a_round_trip(client: Client) -> None:
     moment = datetime(2027, 1, 31, 9, tzinfo=UTC)
     handle = client.submit("contract_echo", 1, (2, 3), at=None, cost=Decimal("1.5"), moment=moment)
     assert handle.result(WITHIN_S) == [[1, [2, 3]], {"cost": Decimal("1.5"), "moment": moment}]
@@ -175,7 +175,7 @@ def test_values_travel_and_come_back_as_they_are_sent(client: Client) -> None:
     assert (status.key, status.state, status.error) == (nothing.key, TaskState.DONE, None)
 
 
-def test_a_task_that_fails_to_the_end_is_dead_with_its_last_error(client: Client) -> None:
+def test_a_task_that_exhausts_its_attempts_is_dead_with_its_last_error(client: Client) -> None:
     handle = client.submit("contract_fails")
     with pytest.raises(
         TaskDead, match="3 attempts failed; last error: ConnectionError: no, not at attempt 3"
@@ -187,7 +187,7 @@ def test_a_task_that_fails_to_the_end_is_dead_with_its_last_error(client: Client
     assert handle.status().state is TaskState.DEAD
 
 
-def test_a_value_that_cannot_be_sent_is_gone_and_its_task_done(client: Client) -> None:
+def test_an_unserializable_result_raises_result_gone_but_the_task_is_done(client: Client) -> None:
     handle = client.submit(contract_handlers.contract_object)
     with pytest.raises(
         ResultGone, match=r"the return value of 'contract_object' cannot be sent: .* a builtins\.object cannot be sent"
@@ -196,7 +196,7 @@ def test_a_value_that_cannot_be_sent_is_gone_and_its_task_done(client: Client) -
     assert handle.status().state is TaskState.DONE
 
 
-def test_a_handler_that_succeeds_after_all_gives_its_value(client: Client, tmp_path: Path) -> None:
+def test_a_task_that_succeeds_on_a_retry_returns_its_result(client: Client, tmp_path: Path) -> None:
     assert client.submit("contract_third_time", str(tmp_path)).result(WITHIN_S) == 3
 
 
@@ -241,7 +241,7 @@ def test_a_task_that_waits_for_its_next_attempt_can_be_cancelled(world: World, c
         ("contract_double", {"countdown": 5}, "did you mean 'delay_s'"),
     ],
 )
-def test_what_no_node_takes_is_refused_in_the_same_words(
+def test_invalid_submits_are_refused_with_the_same_message(
     client: Client, handler: str, options: dict[str, Any], words: str
 ) -> None:
     with pytest.raises(Refused, match=words):
@@ -257,13 +257,13 @@ def test_a_call_that_does_not_fit_its_handler_is_refused(client: Client) -> None
         client.submit("contract_echo", countdown=5)
 
 
-def test_of_many_tasks_the_error_says_what_became_of_each(client: Client) -> None:
+def test_submit_many_error_reports_each_task(client: Client) -> None:
     with pytest.raises(Refused, match=r"2 of 2 tasks failed \(0 were stored\); the first is at index 0: ") as raised:
         client.submit_many("contract_double", [(1,), (2,)], guarantee="exactly-once")
     assert [answer.code for answer in raised.value.answers] == ["invalid", "invalid"]
 
 
-def test_keys_are_drawn_first_and_two_submits_of_one_are_one_task(client: Client, tmp_path: Path) -> None:
+def test_two_submits_with_one_reserved_key_create_one_task(client: Client, tmp_path: Path) -> None:
     (key,) = client.reserve(1)
     task = new_task("contract_nothing", [str(tmp_path)])
     tasks = [type(task)(handler=task.handler, arguments=task.arguments, key=one) for one in (key, key, 2**62)]
@@ -277,7 +277,7 @@ def test_keys_are_drawn_first_and_two_submits_of_one_are_one_task(client: Client
     assert noted(tmp_path) == ["ran"]
 
 
-def test_submits_of_one_value_are_the_first_task(world: World, client: Client) -> None:
+def test_submits_with_one_unique_value_return_the_first_task(world: World, client: Client) -> None:
     value = uuid.uuid4().hex
     first = client.submit("contract_double", 1, unique=value)
     second = client.submit("contract_double", 2, unique=value)
@@ -289,7 +289,7 @@ def test_submits_of_one_value_are_the_first_task(world: World, client: Client) -
     until(world, lambda: client.submit("contract_double", 2, unique=other).key != brief.key)
 
 
-def test_a_value_is_free_as_soon_as_its_task_has_ended_and_somebody_says_so(world: World, client: Client) -> None:
+def test_a_unique_value_can_be_freed_once_its_task_has_ended(world: World, client: Client) -> None:
     # Given
     value = uuid.uuid4().hex
     with world.nothing_begins("contract_double"):
@@ -310,7 +310,7 @@ def test_a_value_is_free_as_soon_as_its_task_has_ended_and_somebody_says_so(worl
     assert (second.is_new, second.result(WITHIN_S)) == (True, 6)
 
 
-def test_a_delayed_task_says_when_it_is_due_and_runs_then(client: Client, tmp_path: Path) -> None:
+def test_a_delayed_task_reports_its_due_time_and_runs_then(client: Client, tmp_path: Path) -> None:
     at = datetime.now(UTC) + timedelta(hours=1)
     far = client.submit("contract_nothing", str(tmp_path), at=at, when_due="requeue")
     near = client.submit("contract_double", 4, delay_s=1.0)
@@ -323,7 +323,7 @@ def test_a_delayed_task_says_when_it_is_due_and_runs_then(client: Client, tmp_pa
     assert noted(tmp_path) == []
 
 
-def test_a_task_that_has_not_begun_in_time_never_does(world: World, client: Client, tmp_path: Path) -> None:
+def test_an_expired_task_never_starts(world: World, client: Client, tmp_path: Path) -> None:
     with world.nothing_begins("contract_nothing"):
         late = client.submit("contract_nothing", str(tmp_path), expires_s=0.2)
         assert late.status().state is TaskState.WAITING
@@ -336,7 +336,7 @@ def test_a_task_that_has_not_begun_in_time_never_does(world: World, client: Clie
     assert noted(tmp_path) == []
 
 
-def test_who_waits_in_vain_hears_for_which_tasks(client: Client) -> None:
+def test_a_wait_timeout_lists_the_unfinished_tasks(client: Client) -> None:
     handle = client.submit("contract_double", 1, delay_s=60.0)
     with pytest.raises(WaitTimeout, match=rf"1 of 1 tasks did not finish within 0\.2 s \(keys {handle.key}\)"):
         handle.result(0.2)
@@ -344,7 +344,7 @@ def test_who_waits_in_vain_hears_for_which_tasks(client: Client) -> None:
     assert client.cancel([handle.key, 2**62])[1].state is CancelState.UNKNOWN
 
 
-def test_a_group_counts_waits_and_brings_its_results(world: World, client: Client, tmp_path: Path) -> None:
+def test_a_group_reports_counts_waits_and_yields_results(world: World, client: Client, tmp_path: Path) -> None:
     group = client.submit_many("contract_double", [(number,) for number in range(50)])
     assert group.wait(WITHIN_S) == TaskCounts(done=50)
     assert sorted(one.value for one in group.results(WITHIN_S)) == [2 * number for number in range(50)]
@@ -365,7 +365,7 @@ def test_the_check_of_an_exactly_once_task_is_asked_before_it_runs_again(
     assert noted(tmp_path) == notes
 
 
-def test_dead_tasks_are_found_and_tried_anew(client: Client, tmp_path: Path) -> None:
+def test_dead_tasks_can_be_listed_and_retried(client: Client, tmp_path: Path) -> None:
     handle = client.submit("contract_mended", str(tmp_path))
     handle.wait(WITHIN_S)
     chosen = DeadFilter(keys=(handle.key,))
@@ -411,7 +411,7 @@ def test_many_tasks_cannot_share_one_unique_value(client: Client) -> None:
         client.options(unique="one").submit_many("contract_double", [(1,), (2,)])
 
 
-def test_what_ended_is_found_in_the_history_the_newest_first(world: World, client: Client) -> None:
+def test_history_lists_finished_runs_newest_first(world: World, client: Client) -> None:
     # Given
     fine, fails = client.submit("contract_double", 1, kind="once"), client.submit("contract_fails")
     client.wait([fine.key, fails.key], WITHIN_S)
@@ -462,7 +462,7 @@ def test_a_task_is_explained_from_its_submit_to_its_end(world: World, client: Cl
     client.cancel([late.key, far.key])
 
 
-def test_schedules_fire_are_shown_and_changed(world: World, client: Client, tmp_path: Path) -> None:
+def test_schedules_can_be_added_listed_paused_run_and_removed(world: World, client: Client, tmp_path: Path) -> None:
     name, schedules = uuid.uuid4().hex, client.schedules
     arguments = {"folder": str(tmp_path)}
     assert schedules.add(name, "contract_nothing", arguments, every_s=1)
@@ -502,14 +502,14 @@ def test_a_schedule_gives_its_handler_the_fire_time(client: Client, tmp_path: Pa
         ({"every_s": 0.5}, "every must be 1 s to 366 days"),
     ],
 )
-def test_a_schedule_that_makes_no_sense_is_refused(client: Client, options: dict[str, Any], words: str) -> None:
+def test_an_invalid_schedule_is_refused(client: Client, options: dict[str, Any], words: str) -> None:
     with pytest.raises(Refused, match=words):
         client.schedules.add("wrong", "contract_nothing", **options)
     with pytest.raises(Refused, match="no node has a handler 'contract_nobody'"):
         client.schedules.add("wrong", "contract_nobody", every_s=5)
 
 
-def test_the_client_for_asyncio_answers_alike(world: World, tmp_path: Path) -> None:
+def test_the_async_client_behaves_like_the_sync_client(world: World, tmp_path: Path) -> None:
     async def session() -> None:
         async with world.async_client() as client:
             assert await (await client.submit("contract_double", 21)).result(WITHIN_S) == 42

@@ -1,4 +1,4 @@
-"""Submits at a node that is cut off from the others: it refuses nothing for good that another node would take."""
+"""A node without a quorum rejects submits as unavailable, so that the client can try another node."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.timing import assert_fast_once, timed
 pytestmark = pytest.mark.integration
 
 
-def test_keys_that_it_cannot_know_are_left_to_other_nodes_and_nobody_waits_beyond_his_time(
+def test_submits_without_a_quorum_fail_as_unavailable_within_the_timeout(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     # Given one node of three
@@ -44,7 +44,7 @@ def test_keys_that_it_cannot_know_are_left_to_other_nodes_and_nobody_waits_beyon
             rules=lambda: NO_RULES,
             writes_task_log=lambda: True,
         )
-        # When tasks come with keys that others handed out, and without any
+        # When tasks arrive with keys that other nodes reserved, or without keys
         tasks = [replace(new_task("add", [1]), key=key) for key in range(1, 101)]
 
         # Then they may be submitted elsewhere

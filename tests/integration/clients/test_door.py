@@ -1,4 +1,4 @@
-"""Who imports a name from `cluster` carries no library that he has no use for."""
+"""Importing a name from `quorate.cluster` loads only the libraries that it needs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LIBRARIES = {"confluent_kafka", "cryptography", "grpc", "psutil", "pyroaring", "
     ("wanted", "carried"),
     [("TaskDead, NewTask", set()), ("Client, AsyncClient, TaskGroup", {"grpc"}), ("Node", LIBRARIES - {"grpc"})],
 )
-def test_a_name_brings_only_what_it_needs(wanted: str, carried: set[str]) -> None:
+def test_an_import_loads_only_the_required_libraries(wanted: str, carried: set[str]) -> None:
     program = f"import sys; from quorate.cluster import {wanted}; print(*sys.modules)"
     ended = subprocess.run(
         [sys.executable, "-c", program],

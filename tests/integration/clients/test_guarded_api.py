@@ -1,4 +1,4 @@
-"""A node that asks who calls: encrypted, with tokens that may do more or less, or with certificates."""
+"""Tests a node's API with TLS, and with authentication by role-based tokens or client certificates."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Guarded(NamedTuple):
     folder: Path
 
     def browser(self, token: str = "") -> httpx.Client:
-        """What a page, or whoever scrapes metrics, would be."""
+        """Return an HTTP client such as a browser or a metrics scraper would use."""
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         trusted = ssl.create_default_context(cafile=self.ca)
         return httpx.Client(base_url=f"https://{self.page}", verify=trusted, headers=headers, timeout=10)
@@ -50,7 +50,7 @@ class Guarded(NamedTuple):
 
 @pytest.fixture
 def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Guarded]:
-    """With tokens, unless the test is for certificates."""
+    """Start a node that uses tokens, or client certificates if the test parametrizes this fixture."""
     listen, api, page = (f"127.0.0.1:{port}" for port in free_ports(3))
     make_authority(tmp_path)
     make_node_certificate(tmp_path, listen)
@@ -75,7 +75,7 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureR
         assert SHOP not in (tmp_path / "log").read_text()
 
 
-def test_tokens_say_who_may_do_what(node: Guarded) -> None:
+def test_token_roles_authorize_api_calls(node: Guarded) -> None:
     effects = node.folder / "effects"
     effects.mkdir()
     with node.client(SHOP) as shop:
@@ -95,7 +95,7 @@ def test_tokens_say_who_may_do_what(node: Guarded) -> None:
     with node.client() as nobody, pytest.raises(Refused, match="requires a token: set QUORATE_TOKEN"):
         nobody.status(key)
     with node.client() as last_will:
-        last_will.session_ended("127.0.0.1:1", 99)  # a node proves the words of a dead one otherwise
+        last_will.session_ended("127.0.0.1:1", 99)  # needs no token: the node verifies this report in another way
     with node.client("wrong-0123456789abcdef") as liar, pytest.raises(Refused, match="does not know the token"):
         liar.status(key)
     with Client(node.api, token=SHOP, timeout_s=2) as plain, pytest.raises(Unavailable):
@@ -106,13 +106,13 @@ def test_tokens_say_who_may_do_what(node: Guarded) -> None:
             return (await client.status(key)).state
 
     assert asyncio.run(ask()) is TaskState.DONE
-    # A command finds the same in its environment
+    # The command line reads the same settings from the environment
     shown = {**os.environ, "QUORATE_API": node.api, "QUORATE_TOKEN": VIEWER, "QUORATE_CA": str(node.ca)}
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "status", str(key)]
     assert subprocess.run(command, env=shown, capture_output=True, text=True, check=True).stdout == f"{key} done\n"
 
 
-def test_the_page_asks_the_nodes_with_what_its_visitor_shows(node: Guarded) -> None:
+def test_the_web_ui_uses_the_token_of_its_visitor(node: Guarded) -> None:
     pause = {"act": "pause", "subject": "handler:works"}
     with node.browser() as nobody:
         assert nobody.get("/livez").status_code == 200
@@ -134,7 +134,7 @@ def test_the_page_asks_the_nodes_with_what_its_visitor_shows(node: Guarded) -> N
 
 
 @pytest.mark.parametrize("node", ["certificates"], indirect=True)
-def test_without_tokens_a_certificate_opens_the_api(node: Guarded) -> None:
+def test_without_tokens_a_client_certificate_authenticates(node: Guarded) -> None:
     made = make_worker_certificate(node.folder, "shop")
     with Client(node.api, ca=node.ca, certificate=made.certificate, timeout_s=10) as client:
         assert [one.name for one in client.nodes()]
@@ -146,7 +146,7 @@ def test_without_tokens_a_certificate_opens_the_api(node: Guarded) -> None:
 
 
 @pytest.mark.parametrize("node", ["certificates"], indirect=True)
-def test_a_new_authority_is_taken_up_by_a_running_node_and_by_clients(node: Guarded) -> None:
+def test_a_running_node_and_clients_pick_up_a_new_certificate_authority(node: Guarded) -> None:
     made = make_worker_certificate(node.folder, "shop")
     with Client(node.api, ca=node.ca, certificate=made.certificate, timeout_s=20) as client:
         [before] = client.nodes()

@@ -1,4 +1,4 @@
-"""Developers have other machines than clusters: there a program is imported and tested, and submits tasks; what needs Linux says so."""
+"""On macOS and Windows, applications can import Quorate, run tests and submit. Nodes report that they need Linux."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("system", ["darwin", "win32"])
-def test_a_program_is_tested_and_submits_where_no_node_can_be(system: str, tmp_path: Path) -> None:
+def test_testing_and_submitting_work_without_linux(system: str, tmp_path: Path) -> None:
     ended = subprocess.run(
         [sys.executable, "-m", "tests.integration.clients.other_system", system, str(tmp_path)],
         cwd=Path(__file__).parents[3],

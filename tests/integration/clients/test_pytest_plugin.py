@@ -1,4 +1,4 @@
-"""pytest finds the fixtures wherever Quorate is installed, and nobody pays for them who does not ask."""
+"""The pytest plugin provides its fixtures without configuration, and imports nothing until they are used."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_a_program_is_tested_without_a_cluster_and_without_configuration(tmp_pat
         assert "2 passed" in run_pytest(tmp_path)
 
 
-def test_the_plugin_is_light_and_can_be_left_out(tmp_path: Path) -> None:
+def test_the_plugin_imports_nothing_else_and_can_be_disabled(tmp_path: Path) -> None:
     (tmp_path / "test_other.py").write_text(WITHOUT)
     assert "1 passed" in run_pytest(tmp_path)
     assert "1 failed" in run_pytest(tmp_path, "-p", "no:quorate")

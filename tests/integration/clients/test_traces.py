@@ -1,4 +1,4 @@
-"""A trace goes on from a program through Kafka into the handlers of each form, and their workers write it before they end."""
+"""OpenTelemetry traces continue from the submit into every type of worker, which flushes its spans on exit."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HANDLERS = ("in_a_process", "in_a_thread", "in_a_loop", "at_the_second_attempt")
 WITHIN_S = 40.0
 
 
-def test_a_run_goes_on_from_the_span_of_its_submit(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_continues_the_trace_of_its_submit(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "spans"
     folder.mkdir()
     monkeypatch.setenv("SPANS", str(folder))
@@ -38,7 +38,7 @@ def test_a_run_goes_on_from_the_span_of_its_submit(tmp_path: Path, kafka: str, m
     runs = {name: [span for span in spans if span["name"] == f"run {name}"] for name in HANDLERS}
     assert {name: len(found) for name, found in runs.items()} == dict.fromkeys(HANDLERS, 1) | {HANDLERS[-1]: 2}
     assert {span["context"]["trace_id"] for found in runs.values() for span in found} == {trace_id}
-    assert [_parent_of(span, spans) for span in spans if span["name"] == "work"].count(None) == 1  # of the plain one
+    assert [_parent_of(span, spans) for span in spans if span["name"] == "work"].count(None) == 1  # the untraced task
     first, second = sorted(runs[HANDLERS[-1]], key=lambda span: span["attributes"]["quorate.attempt"])
     assert (first["status"]["status_code"], second["status"]["status_code"]) == ("ERROR", "UNSET")
     assert first["parent_id"] == second["parent_id"] == second["links"][0]["context"]["span_id"]

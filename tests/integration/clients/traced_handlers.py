@@ -1,4 +1,4 @@
-"""Handlers of a program that uses OpenTelemetry; only the end of their worker writes the spans, into a file of its own in $SPANS."""
+"""Handlers that use OpenTelemetry. Each worker writes its spans to its own file in $SPANS, and only when it exits."""
 
 from __future__ import annotations
 
