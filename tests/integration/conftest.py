@@ -1,4 +1,4 @@
-"""What the tests of links, of runners and of the executor share."""
+"""Fixtures shared by the tests of peer links, runners and the executor."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RUNNERS = Path(__file__).with_name("runners")
 
 @pytest.fixture
 def loop() -> Iterator[Loop]:
-    """Turns all links of a test on its thread."""
+    """Yield a loop that drives all of a test's links on the test's thread."""
     started = Loop()
     yield started
     started.close()
@@ -26,7 +26,7 @@ def loop() -> Iterator[Loop]:
 
 @pytest.fixture
 def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """Handlers that misbehave in every way."""
+    """Write a module of misbehaving handlers, and return its name."""
     (tmp_path / "handlers_under_test.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(str(tmp_path))
     return "handlers_under_test"
@@ -34,7 +34,7 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 @pytest.fixture
 def desk(module: str) -> Iterator[Callable[..., Desk]]:
-    """Makes executors, and ends them."""
+    """Yield a factory of executors that are stopped after the test."""
     with contextlib.ExitStack() as stack:
 
         def make(workers: int = 1, limits: Limits | None = None) -> Desk:
@@ -47,7 +47,7 @@ def desk(module: str) -> Iterator[Callable[..., Desk]]:
 
 @pytest.fixture
 def start_runner() -> Iterator[Callable[..., Runner]]:
-    """Makes runners of any form with the handlers of `child_handlers`, or other modules, and ends them."""
+    """Yield a factory of runners that are closed after the test. By default they load `child_handlers`."""
     with contextlib.ExitStack() as stack:
 
         def make(
