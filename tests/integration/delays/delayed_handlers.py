@@ -1,4 +1,4 @@
-"""A handler that leaves a line: when it began, its key, and as which attempt."""
+"""A handler that appends its start time, key and attempt number to a file."""
 
 from __future__ import annotations
 

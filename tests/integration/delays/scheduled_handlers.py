@@ -1,4 +1,4 @@
-"""What schedules run in the tests: each run leaves a line in the file of its fire time."""
+"""Handlers for the schedule tests. Each run writes to a file named after its fire time."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def tick(folder: str, fire_time: datetime, context: Context) -> None:
 
 @handler
 def last(folder: str, fire_time: datetime, for_s: float) -> None:
-    """A run that takes its time: two lines, its begin and its end."""
+    """Sleep for `for_s` seconds, and record the start and end times."""
     path = file_of(folder, fire_time)
     path.write_text(f"{time.time()}\n")
     time.sleep(for_s)

@@ -1,4 +1,4 @@
-"""Until when keys are delayed, looked up on delay tiers that holds many."""
+"""Tests looking up the due times of keys in a delay tier that holds many records."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ COUNT = 4 * TIER_PARTITIONS * CHUNK_RECORDS
 
 
 class StoredDelays:
-    """Keys from 1 on stand on the tier of an hour, due one after the other."""
+    """Fills the 960-second delay tier with keys from 1 up, due in key order an hour from now."""
 
     def __init__(self, kafka: str, prefix: str) -> None:
         self.kafka, self.prefix, self.due_ms = kafka, prefix, int(time.time() * 1000) + 3_600_000
@@ -42,7 +42,7 @@ class StoredDelays:
         assert set(self.producer.produce_many(records, timeout_s=WITHIN_S)) == {None}
 
     def found(self, *keys: int) -> dict[int, Due]:
-        """Once all could be looked through: topics that were just made have no leader yet."""
+        """Repeat the lookup until it is complete, because new topics have no leader at first."""
         deadline = time.monotonic() + WITHIN_S
         while not (told := self.lookup.find(keys, WITHIN_S))[1]:
             assert time.monotonic() < deadline
@@ -68,18 +68,18 @@ def delays(kafka: str, topic_prefix: str) -> Iterator[StoredDelays]:
     made.producer.stop()
 
 
-def test_keys_are_found_wherever_they_stand_and_others_are_surely_absent(delays: StoredDelays) -> None:
+def test_lookup_finds_stored_keys_and_reports_others_as_absent(delays: StoredDelays) -> None:
     first, last, later, none = 1, COUNT, COUNT + 1, COUNT + 2
     assert delays.found(first, none) == delays.due(first)
-    # What was read is known by its place, and what is new is read
+    # Records that were already scanned are found by their offset, and new ones are scanned
     delays.add(range(later, later + 1))
     assert delays.found(last, later) == delays.due(last, later)
-    # What has left the tiers is there no more
+    # Completed records are no longer found
     delays.complete_all()
     assert delays.found(COUNT // 2) == {}
 
 
-def test_what_could_not_be_looked_through_in_time_is_said_and_the_next_question_goes_on(delays: StoredDelays) -> None:
+def test_a_timed_out_lookup_is_reported_as_incomplete_and_the_next_one_resumes(delays: StoredDelays) -> None:
     none, asked = COUNT + 1, 0
     found, is_whole = delays.lookup.find([none], 0.0)
     assert (found, is_whole) == ({}, False)

@@ -1,4 +1,4 @@
-"""Which tasks are delayed, and until when: any node says it, also one that has just started, after a stop of everything."""
+"""Every node reports the due time of a delayed task, also after a restart of all nodes and the broker."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WITHIN_S = 60.0
 
 
 def told_by_all(cluster: LocalCluster, keys: list[int], states: list[TaskState]) -> list[TaskStatus]:
-    """What each node says, asked alone, once all have applied what makes these states."""
+    """Query each node separately until all report these states, and return the statuses."""
     deadline = time.monotonic() + WITHIN_S
     while True:
         told = []
@@ -35,10 +35,8 @@ def told_by_all(cluster: LocalCluster, keys: list[int], states: list[TaskState])
 
 
 @pytest.mark.slow
-def test_every_node_says_until_when_a_task_is_delayed_also_after_a_restart_of_all(
-    broker: DevBroker, tmp_path: Path
-) -> None:
-    # Given: tasks of both kinds, one to be tried again, a key under which nothing was submitted, and a task that is due soon
+def test_every_node_reports_due_times_after_a_full_restart(broker: DevBroker, tmp_path: Path) -> None:
+    # Given a task for each `when_due` mode, a retrying task, an unused key, and a task that is due soon
     prefix = f"t{uuid.uuid4().hex[:12]}"
     cluster = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=broker.bootstrap, prefix=prefix)
     try:
@@ -58,7 +56,7 @@ def test_every_node_says_until_when_a_task_is_delayed_also_after_a_restart_of_al
         assert 0 <= before[0].due_ms / 1000 - at.timestamp() < 0.002
         assert 3500 < before[1].due_ms / 1000 - time.time() <= 3600
         assert 500 < before[2].due_ms / 1000 - time.time() <= 600
-        # When: everything ends, the broker too
+        # When all nodes and the broker restart
         due_s = told_by_all(cluster, [soon], [TaskState.DELAYED])[0].due_ms / 1000
         cluster.down()
         broker.stop()

@@ -1,4 +1,4 @@
-"""Delayed tasks on real nodes with a real broker: not early, once, by both kinds, whatever dies meanwhile."""
+"""Delayed tasks on real nodes run once and never early, in both `when_due` modes and when nodes are killed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ WITHIN_S = 60.0
 
 
 class Ground:
-    """Nodes, a client, and the file that runs leave lines in."""
+    """A cluster, a client, and the file in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int) -> None:
         prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -40,7 +40,7 @@ class Ground:
         self.file.touch()
 
     def runs(self) -> dict[int, list[float]]:
-        """When each began, by key."""
+        """Return the start times of the runs, by key."""
         found = defaultdict(list)
         for line in self.file.read_text().splitlines():
             at, key, _ = line.split()
@@ -48,7 +48,7 @@ class Ground:
         return found
 
     def begun(self, *handles: TaskHandle) -> list[float]:
-        """When each ran, once all have, and they did once."""
+        """Wait for the tasks, check that each ran once, and return their start times."""
         self.client.wait([handle.key for handle in handles], WITHIN_S)
         runs = self.runs()
         assert [len(runs[handle.key]) for handle in handles] == [1] * len(handles)
@@ -78,7 +78,7 @@ def test_a_delayed_task_runs_once_and_not_early(ground: Ground, when_due: str) -
     assert then_s >= at.timestamp()
 
 
-def test_until_it_is_due_its_status_says_when_and_what_happens_then(ground: Ground) -> None:
+def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(ground: Ground) -> None:
     at = datetime.now(UTC) + timedelta(days=200)
     far = ground.client.submit("note", str(ground.file), 0, at=at, when_due="requeue")
     soon = ground.client.submit("note", str(ground.file), 0, delay_s=0.5)
@@ -89,7 +89,7 @@ def test_until_it_is_due_its_status_says_when_and_what_happens_then(ground: Grou
     assert soon.status().state is TaskState.DONE
 
 
-def test_what_runs_when_due_goes_ahead_of_its_lane_and_what_is_queued_again_goes_to_its_end(ground: Ground) -> None:
+def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(ground: Ground) -> None:
     # Given: some seconds of work, which cannot start before both delayed tasks are due
     file = str(ground.file)
     ground.client.pause("handler:note")
@@ -114,7 +114,7 @@ def test_a_unique_value_and_a_guarantee_hold_for_delayed_tasks(ground: Ground) -
     assert ground.client.status(first.key).state is TaskState.DONE
 
 
-def test_what_has_not_begun_within_its_time_never_does(ground: Ground) -> None:
+def test_an_expired_task_never_starts(ground: Ground) -> None:
     # Given: work that takes longer than the tasks behind it may wait
     file = str(ground.file)
     ground.client.pause("handler:note")  # so that none of the work is done before they are queued
@@ -137,25 +137,25 @@ def test_what_has_not_begun_within_its_time_never_does(ground: Ground) -> None:
 
 
 @pytest.mark.slow
-def test_a_task_that_runs_for_long_keeps_no_place_on_its_tier(ground: Ground) -> None:
-    """All lanes share its partitions: nothing behind an hour's run would ever complete."""
+def test_a_long_running_task_does_not_hold_back_the_offset_of_its_delay_tier(ground: Ground) -> None:
+    """All lanes share the tier's partitions, so an hour-long run would block every later offset."""
     # Given
     long = ground.client.submit("note", str(ground.file), 18.0, delay_s=0.05)
     group, near = delay_group(ground.prefix), delay_topic(ground.prefix, None)
     lag = LagReader(ground.kafka, group, [near])
-    # When its place has completed
+    # When its offset is committed
     deadline = time.monotonic() + WITHIN_S
     while not ground.runs()[long.key] or lag.read()[near] > 0:
         assert time.monotonic() < deadline
         time.sleep(0.2)
     lag.close()
-    # Then it runs still, and only once
+    # Then it is still running, and runs only once
     told = long.status()
     assert (told.state, told.attempt) == (TaskState.RUNNING, 1)
     ground.begun(long)
 
 
-def test_a_time_that_makes_no_sense_is_refused(ground: Ground) -> None:
+def test_invalid_delay_options_are_refused(ground: Ground) -> None:
     with pytest.raises(Refused, match=r"400 days"):
         ground.client.submit("note", "", 0, delay_s=1e9)
     with pytest.raises(Refused, match="use one of run, requeue"):
@@ -163,8 +163,8 @@ def test_a_time_that_makes_no_sense_is_refused(ground: Ground) -> None:
 
 
 @pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
-def test_none_is_lost_or_early_when_nodes_are_killed_between_the_rungs(tmp_path: Path, kafka: str, count: int) -> None:
-    # Given: tasks that cross the least tier, due over some seconds
+def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(tmp_path: Path, kafka: str, count: int) -> None:
+    # Given tasks that pass through the shortest tier and become due over several seconds
     crossed = Ground(tmp_path, kafka, nodes=3)
     spread_s = max(4.0, count / 5_000)
     first_s = time.time() + 15.0 + 2 * spread_s

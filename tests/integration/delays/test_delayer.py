@@ -56,7 +56,7 @@ class Basin:
 
 
 class Clock:
-    """The machine's, set by `ahead_s`."""
+    """The system clock, shifted by `ahead_s`."""
 
     def __init__(self) -> None:
         self.ahead_s = 0.0
@@ -99,14 +99,14 @@ class Ground:
         return one
 
     def delay(self, key: int, after_s: float, lane: str = "cpu-short", queue: str = DUE) -> None:
-        """By the machine's clock."""
+        """Store a task that is due in `after_s` seconds by the system clock."""
         value = encode_envelope(Envelope(handler=lane, arguments=b""))
         record = encode_delayed(Delayed(int((time.time() + after_s) * 1000), queue, value))
         near = delay_topic(self.prefix, None)
         assert self.producer.produce_many([(near, encode_key(key), record)], timeout_s=WITHIN_S) == [None]
 
     def fired(self) -> int:
-        """The next key that runs here."""
+        """Wait for the next task that the delayer offers, and return its key."""
         records = self.basin.records.get(timeout=WITHIN_S)
         (key,) = records.keys
         return decode_key(key)
@@ -132,7 +132,7 @@ class Ground:
         return keys
 
     def completed(self) -> int:
-        """Of the last stretch."""
+        """Return the sum of the committed offsets of the final delay topic."""
         near = delay_topic(self.prefix, None)
         reader = Consumer({"bootstrap.servers": self.kafka, "group.id": delay_group(self.prefix)})
         try:
@@ -156,32 +156,30 @@ def ground(kafka: str, topic_prefix: str) -> Iterator[Ground]:
     assert made.failures.empty(), repr(made.failures.get())
 
 
-def test_when_the_clock_is_set_tasks_are_due_by_the_new_time_and_the_log_says_so(
-    ground: Ground, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_clock_jump_shifts_due_times_and_is_logged(ground: Ground, caplog: pytest.LogCaptureFixture) -> None:
     # Given
     delayer = ground.start()
     ground.delay(3, 0.0)
     assert ground.fired() == 3
     ground.delay(1, 14.0)
     ground.await_true(lambda: delayer.counters["near"] == 1)
-    # When it is set back, and another task is due soon by the old time
+    # When the clock is set back, and another task is due soon by the old time
     with caplog.at_level(logging.WARNING):
         ground.clock.ahead_s = -8.0
         ground.delay(2, 0.5)
         ground.await_true(lambda: "by_s=-8" in caplog.text)
         ground.await_true(lambda: delayer.counters["near"] == 2)
-        time.sleep(1.0)  # nothing tells that nothing happens
+        time.sleep(1.0)  # there is no event to wait for when nothing should happen
         assert ground.basin.records.empty()
-        # When it is set ahead
+        # When the clock is set forward
         ground.clock.ahead_s = 4.0
         assert ground.fired() == 2
         ground.await_true(lambda: "by_s=12" in caplog.text)
     assert delayer.counters["near"] == 1
 
 
-def test_at_its_end_nothing_fires_and_the_next_owner_fires_it_as_what_may_have_begun(ground: Ground) -> None:
-    # Given one that runs, and one that is due soon
+def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(ground: Ground) -> None:
+    # Given a running task, and a task that is due soon
     first = ground.start()
     ground.delay(1, 0.0)
     assert ground.fired() == 1
@@ -216,8 +214,8 @@ def test_long_requeued_and_returned_tasks_go_to_the_task_topic(ground: Ground) -
     assert ground.basin.records.empty()
 
 
-def test_a_task_that_runs_for_long_gives_up_its_place_on_its_tier_once_it_is_claimed(ground: Ground) -> None:
-    # Given a run that does not end, and one that has
+def test_a_long_running_task_releases_its_tier_offset_once_claimed(ground: Ground) -> None:
+    # Given a run that does not end
     ground.start()
     ground.delay(1, 0.0)
     assert ground.fired() == 1

@@ -1,4 +1,4 @@
-"""A pause ends the firing of a schedule, also of what the leader was about to fire."""
+"""Pausing a schedule also blocks a firing that the leader has already prepared."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ WITHIN_S = 10.0
 
 
 class Ground:
-    """One node's ledger with an hourly schedule, and what operators call."""
+    """A one-node ledger with an hourly schedule, and the operator's API for it."""
 
     def __init__(self, keys: KeyService, table: SchedulesTable) -> None:
         self.keys, self.table = keys, table
-        self.schedules = Schedules(keys, table, submits=None)  # of use to new schedules only
+        self.schedules = Schedules(keys, table, submits=None)  # only adding a schedule needs `submits`
         keys.command(
             add(
                 Schedule(name="s", handler="h", arguments=encode_arguments((), {}), every_ms=3_600_000),
@@ -41,7 +41,7 @@ class Ground:
         return state
 
     def decision(self) -> list[Any]:
-        """As the leader takes it now: to fire once."""
+        """Return the command with which the leader would now fire the schedule once."""
         before, [key] = self.state(), self.keys.reserve(1)
         due_ms = before.decided_ms + 3_600_000
         return fire(before, due_ms, [Firing(due_ms, key)], None)
@@ -57,7 +57,7 @@ def ground(tmp_path: Path) -> Iterator[Ground]:
         yield Ground(keys, table)
 
 
-def test_what_was_decided_before_a_pause_is_not_fired_after_it(ground: Ground) -> None:
+def test_a_firing_prepared_before_a_pause_is_refused(ground: Ground) -> None:
     late = ground.decision()
     ground.change("pause")
     with pytest.raises(Refused, match="decided by another node"):
@@ -65,7 +65,7 @@ def test_what_was_decided_before_a_pause_is_not_fired_after_it(ground: Ground) -
     assert (ground.state().fired, ground.state().is_paused) == (0, True)
 
 
-def test_after_a_pause_is_undone_it_fires(ground: Ground) -> None:
+def test_a_resumed_schedule_fires(ground: Ground) -> None:
     ground.change("pause")
     ground.change("pause")
     ground.change("resume")

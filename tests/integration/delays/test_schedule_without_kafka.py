@@ -1,4 +1,4 @@
-"""While Kafka is away the firings of a schedule wait, and the log says so once."""
+"""While Kafka is unavailable, the firings of a schedule wait, and this is logged once."""
 
 import threading
 from contextlib import ExitStack
@@ -17,7 +17,7 @@ from tests.integration.limits.test_steering import until
 pytestmark = pytest.mark.integration
 
 
-def test_many_firings_that_wait_are_one_line_in_the_log(ground, caplog):  # noqa: F811
+def test_held_firings_are_logged_once(ground, caplog):  # noqa: F811
     keys, failures = ground.keys, []
     for _ in range(5):
         keys.command(ground.decision())

@@ -1,4 +1,4 @@
-"""Schedules on real nodes with a real broker: whoever leads, whatever is killed, each fire time is run exactly once."""
+"""On real nodes, each firing of a schedule runs exactly once, even when leaders or all nodes are killed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WITHIN_S = 60.0
 
 
 class Ground:
-    """Three nodes, their broker, a client, and a folder of files by fire time."""
+    """Three nodes, a client, and a folder with one file per fire time."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -42,16 +42,16 @@ class Ground:
         return view
 
     def runs(self, name: str) -> dict[int, list[str]]:
-        """Fire time -> the lines that were left."""
+        """Return the recorded lines, by fire time."""
         found = {int(path.name): path.read_text().split() for path in (self.folder / name).iterdir()}
         return dict(sorted(found.items()))
 
     def leader(self) -> str:
-        """The name of the node that leads and is ready, or ""."""
+        """Return the name of the leader if it is ready, otherwise ""."""
         return next((view.name for view in self.client.nodes() if view.is_leader and view.ready), "")
 
     def end(self, name: str) -> ScheduleView:
-        """No more is fired, and what was fired has run."""
+        """Pause the schedule, and wait until all its firings have run."""
         self.client.schedules.pause(name)
         views: list[ScheduleView] = []
 
@@ -87,7 +87,7 @@ def until(is_so: Callable[[], bool], what: str) -> None:
 
 
 def each_second_ran_once(ground: Ground, name: str) -> int:
-    """-> how many seconds."""
+    """Check that the schedule ran exactly once per second, and return the number of firings."""
     view = ground.end(name)
     runs = ground.runs(name)
     assert view.skipped == ""
@@ -110,14 +110,14 @@ def kill_leaders(ground: Ground, name: str, *, kills: int, firings: int) -> None
             killed += 1
 
 
-def test_no_second_is_lost_or_doubled_while_leaders_are_killed(ground: Ground) -> None:
+def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(ground: Ground) -> None:
     ground.add("ticks", "tick", every_s=1)
     kill_leaders(ground, "ticks", kills=2, firings=5)
     assert each_second_ran_once(ground, "ticks") >= 5
 
 
 @pytest.mark.slow
-def test_two_minutes_of_killed_leaders(ground: Ground) -> None:
+def test_no_firing_is_lost_or_duplicated_in_two_minutes_of_leader_kills(ground: Ground) -> None:
     ground.add("long", "tick", every_s=1)
     kill_leaders(ground, "long", kills=20, firings=120)
     assert each_second_ran_once(ground, "long") >= 120
@@ -132,7 +132,7 @@ def test_a_stop_of_the_whole_cluster_loses_nothing(ground: Ground) -> None:
     each_second_ran_once(ground, "stopped")
 
 
-def test_run_now_and_runs_that_wait_for_one_another(ground: Ground) -> None:
+def test_manual_runs_with_overlap_queue_do_not_overlap(ground: Ground) -> None:
     ground.add("queued", "last", every_s=3600, overlap="queue", arguments={"for_s": 0.3})
     keys = [ground.client.schedules.run("queued").key for _ in range(3)]
     ground.client.wait(keys, WITHIN_S)
@@ -141,7 +141,7 @@ def test_run_now_and_runs_that_wait_for_one_another(ground: Ground) -> None:
     assert all(later[0] >= sooner[1] for sooner, later in pairwise(spans))
 
 
-def test_firings_wait_while_nobody_has_their_handler(ground: Ground) -> None:
+def test_firings_wait_while_no_node_has_their_handler(ground: Ground) -> None:
     ground.add("held", "tick", every_s=1)
     until(lambda: len(ground.runs("held")) >= 1, "it has begun")
     source = f"source:{ground.client.handlers()[0].sources[0].name}"
