@@ -1,4 +1,4 @@
-"""Handlers whose order and duration the tests of the flow see in files."""
+"""Handlers for the flow control tests. They record their order in a file, or block until a file exists."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def note_slowly(file: str, word: str) -> None:
 
 @handler(lane="cpu-long")
 def hold(until: str) -> None:
-    """Runs until the file is there."""
+    """Block until the file exists."""
     end = time.monotonic() + HELD_S_MAX
     while not Path(until).exists() and time.monotonic() < end:
         time.sleep(0.01)

@@ -1,4 +1,4 @@
-"""Truncated logs, as after a lagging broker became leader: records that reuse the offsets of lost ones are read."""
+"""After a log is truncated, as when a lagging broker becomes leader, records that reuse lost offsets are still read."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CASES = REGROWN, SHORTER, CHECKPOINTED, RUNNING = "regrown", "shorter", "checkpo
 
 
 class CutBroker:
-    """Loses what came to its topics after `save`."""
+    """A broker that can lose every record written after `save`."""
 
     def __init__(self, broker: DevBroker, folder: Path, saved: Path) -> None:
         self.broker, self._logs, self._saved = broker, folder / "logs", saved
@@ -38,7 +38,7 @@ class CutBroker:
         self.broker.start()
 
     def cut(self) -> None:
-        """What it knows of groups and leaders, in topics of its own, stays."""
+        """Restore the saved logs, but keep Kafka's internal topics, which hold group offsets and metadata."""
         self.broker.stop()
         for saved in self._saved.iterdir():
             now = self._logs / saved.name

@@ -1,4 +1,4 @@
-"""A node dispatches what its executor has room for, by priority. The broker and the workers are real."""
+"""A node with a real broker and workers dispatches by priority, and only as much as its executor has capacity for."""
 
 from __future__ import annotations
 
@@ -75,8 +75,8 @@ def lines(file: Path) -> list[str]:
     return file.read_text().splitlines() if file.exists() else []
 
 
-def test_a_lane_that_is_full_stalls_no_other(node: Node, tmp_path: Path) -> None:
-    # Given a lane that takes nothing more, because all that runs in it stands still
+def test_a_full_lane_does_not_stall_other_lanes(node: Node, tmp_path: Path) -> None:
+    # Given a lane that is full because all its tasks are blocked
     go = tmp_path / "go"
     held = submit(node, "hold", 1500, str(go))
     await_true(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
@@ -90,15 +90,15 @@ def test_a_lane_that_is_full_stalls_no_other(node: Node, tmp_path: Path) -> None
     assert node.wait(held, timeout_s=WITHIN_S) == []
 
 
-def test_a_task_of_high_priority_does_not_wait_behind_low_ones_that_came_before(node: Node, tmp_path: Path) -> None:
-    # Given a flood of low ones, some 12 seconds of work
+def test_a_high_priority_task_overtakes_queued_low_priority_tasks(node: Node, tmp_path: Path) -> None:
+    # Given about 12 seconds of low-priority tasks
     notes = tmp_path / "notes"
     low = submit(node, "note_slowly", 5000, str(notes), "low", priority="low")
     await_true(lambda: len(lines(notes)) > 50)
-    # When a high one comes
+    # When a high-priority task arrives
     submit(node, "note", 1, str(notes), "high", priority="high")
     before = len(lines(notes))
-    # Then it runs among the next, though all of the others had been read ahead
+    # Then it runs soon, although all the others have already been read
     await_true(lambda: "high" in lines(notes))
     assert lines(notes).index("high") - before < len(low) / 4
 
@@ -124,10 +124,10 @@ def test_a_task_runs_in_its_handlers_current_lane_when_the_lane_in_its_record_is
     assert node.wait(held, timeout_s=WITHIN_S) == []
 
 
-def test_what_the_executor_cannot_take_at_once_it_takes_in_parts(
+def test_tasks_beyond_the_intake_limit_of_the_executor_are_offered_in_parts(
     node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its bound is 20,000 tasks; more may wait for it when tasks run again, or fall due in a lane that stands still."""
+    """The real limit is 20,000 tasks. Reruns, or tasks that become due in a stalled lane, can exceed it."""
     monkeypatch.setattr("quorate.executor.engine.intake.HELD_TASKS_MAX", 50)
     keys = submit(node, "note", 1000, str(tmp_path / "notes"), "quick")
     assert node.wait(keys, timeout_s=WITHIN_S) == []

@@ -62,7 +62,7 @@ def offsets_of(fetched: Fetched) -> list[int]:
     return [offset for group in fetched.groups for offset in group.offsets]
 
 
-def test_nothing_is_scanned_without_room_and_then_each_record_once(log: ScannedLog, kafka: str, topic: str) -> None:
+def test_scanning_waits_for_capacity_and_then_reads_each_record_once(log: ScannedLog, kafka: str, topic: str) -> None:
     log.is_full = True
     opened = log.open()
     assert opened[1:] == (0, RECORDS, None, True)
@@ -227,7 +227,7 @@ def test_only_committed_records_are_deleted(kafka: str, topic: str, topic_prefix
         assert (offsets_of(fetched), fetched.stop) == (KEYS[100:110], 110)
 
 
-def test_without_a_broker_there_is_trouble_and_a_reread_fails() -> None:
+def test_a_missing_broker_is_reported_and_a_reread_fails() -> None:
     with ScannedLog(f"127.0.0.1:{free_ports(1)[0]}", "q") as log:
         assert log.reread("q.tasks", 3, 4)[1:] == ([], 3)
         assert "no Kafka broker answers" in until(lambda: log.scanner.trouble)
