@@ -97,9 +97,7 @@ def test_a_limited_backlog_does_not_delay_another_handler_in_its_lane(
     purge(cluster, "bulk", backlog)
 
 
-def test_a_retry_gets_back_the_share_of_a_cluster_wide_limit_that_was_lost_while_it_waited_for_its_check(
-    cluster: QueuedCluster,
-) -> None:
+def test_a_retry_regains_its_share_of_a_cluster_wide_limit_after_waiting_for_its_check(cluster: QueuedCluster) -> None:
     claimed = sum(cluster.counted("claimed"))
     keys = cluster.submit("second_try", 1)
     until(lambda: sum(cluster.counted("claimed")) >= claimed + 2, "the second attempt is claimed")

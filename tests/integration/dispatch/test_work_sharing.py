@@ -1,4 +1,4 @@
-"""Any node with room runs any task that it has a handler for. The tests share real nodes of different sizes."""
+"""Any node with free capacity runs any task that it has a handler for. The tests share nodes of different sizes."""
 
 from __future__ import annotations
 
