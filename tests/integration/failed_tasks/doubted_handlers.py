@@ -1,4 +1,4 @@
-"""Handlers of which nobody knows what a former attempt did. Each run and each question leaves a line in a file of the task's key."""
+"""Handlers for tasks whose earlier attempt has an unknown outcome. Runs and checks are logged in one file per key."""
 
 from __future__ import annotations
 

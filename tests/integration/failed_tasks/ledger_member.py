@@ -1,4 +1,4 @@
-"""A member of a cluster's ledger that is no node: it puts keys into states that only a crash at the right moment would leave behind."""
+"""Joins a cluster's ledger without being a node, to put keys into states that otherwise need a well-timed crash."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.consensus import KeyService
 
 @contextmanager
 def ledger_member(client: Client, folder: Path, cluster: str = "quorate") -> Iterator[KeyService]:
-    """It has a vote as any member, and leaves at the end."""
+    """Join the ledger as a voter, and leave it afterwards."""
     [listen] = free_addresses(1)
     member = _life(listen, client, folder, cluster)
     member.start()
@@ -29,7 +29,7 @@ def ledger_member(client: Client, folder: Path, cluster: str = "quorate") -> Ite
 
 @contextmanager
 def reborn(member: KeyService, client: Client, folder: Path, cluster: str = "quorate") -> Iterator[KeyService]:
-    """`member` ends, and its next life opens a session: what stood claimed under the one before is closed with it."""
+    """Restart `member`. Its new session closes the old one, which leaves the old claims to be taken over."""
     listen = member.statistics().node
     member.stop()
     again = _life(listen, client, folder, cluster)

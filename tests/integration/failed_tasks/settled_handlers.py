@@ -1,4 +1,4 @@
-"""Handlers that fail until a file appears; effects are files, one line for each run that succeeded."""
+"""Handlers that fail until a file exists. Each effect is a line in a file named after the task's key."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.integration.limits.steered_handlers import leave_effect
 
 
 class StillBroken(Exception):
-    """As long as the file is not there."""
+    """Raised until the file exists."""
 
 
 @handler(retry=Retry(max_attempts=1))

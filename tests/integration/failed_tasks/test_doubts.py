@@ -1,4 +1,4 @@
-"""What only an operator can settle, on a real node and a real broker: keys in doubt, abandoned tasks, possible double effects."""
+"""Tests cases that need an operator, on a real node: tasks in doubt, abandoned tasks and possible duplicate effects."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def until(is_so: Callable[[], bool], what: str) -> None:
 
 
 class Ground:
-    """One node, its broker, a client, and the folder of lines."""
+    """A one-node cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -74,7 +74,7 @@ def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Gro
 
 
 @pytest.mark.parametrize("after", [0, 2])
-def test_a_key_in_doubt_is_held_and_runs_without_a_check_when_the_operator_says_so(
+def test_a_task_in_doubt_is_parked_and_reruns_without_a_check_when_the_operator_retries_it(
     ground: Ground, tmp_path: Path, after: int
 ) -> None:
     with ledger_member(ground.client, tmp_path) as member:
@@ -100,9 +100,9 @@ def test_a_key_in_doubt_is_held_and_runs_without_a_check_when_the_operator_says_
         until(lambda: ground.counted("parked_waiting") == 0, "nothing waits")
 
 
-def test_an_abandoned_task_stands_among_the_dead_and_is_retried_as_a_new_one(ground: Ground, tmp_path: Path) -> None:
+def test_an_abandoned_task_is_dead_lettered_and_retried_as_a_new_task(ground: Ground, tmp_path: Path) -> None:
     with ledger_member(ground.client, tmp_path) as member:
-        # Given: it was claimed by one who is no more
+        # Given a claim whose session has ended
         [key] = member.reserve(1)
         member.claim([(key, 0)])
         with reborn(member, ground.client, tmp_path):
@@ -133,7 +133,7 @@ def test_a_late_mark_of_a_key_that_was_taken_over_is_a_possible_double_effect(gr
         with reborn(member, ground.client, tmp_path) as again:
             ground.store(key, "at_least_once", **{CLAIMED: True})
             assert ground.ended(key) is TaskState.DONE
-            # When: what ran before the end of the session is marked only now
+            # When the run from the old session is marked only now
             again.execute([(key, 1)])
             # Then
             page = ground.client.overtaken()
@@ -141,6 +141,6 @@ def test_a_late_mark_of_a_key_that_was_taken_over_is_a_possible_double_effect(gr
             until(lambda: ground.counted("double_effects") == 1, "it is counted")
             [one] = page.overtaken
             assert (one.key, one.attempt, one.by_attempt, one.outcome) == (key, 1, 2, "done")
-            assert one.session > (late or 0)  # its node's present one brought it
+            assert one.session > (late or 0)  # the mark came from the node's current session
             assert one.by_node == ground.client.nodes()[0].peer
             assert abs(one.at_ms / 1000 - time.time()) < WITHIN_S

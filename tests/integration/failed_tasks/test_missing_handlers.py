@@ -1,4 +1,4 @@
-"""Tasks whose handlers no node has any more: counted, renamed, purged; on two real nodes."""
+"""Tasks whose handler no node has can be counted, renamed and purged. The tests share two real nodes."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Left:
         return list(submit_spread(self.client, name, [(str(self.effects),)] * TASKS).keys)
 
     def waiting(self, api: str) -> dict[str, int] | None:
-        """As this node knows it; None while it does not know all."""
+        """Return this node's counts of tasks without a handler, or None while they are incomplete."""
         with Client(api) as one:
             (view,) = one.handlers()
             return {waits.handler: waits.tasks for waits in view.waiting} if view.is_all_waiting else None
@@ -75,7 +75,7 @@ def left(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Left]
     made.cluster.down()
 
 
-def test_every_node_counts_what_waits_for_nobody_and_it_holds_up_nothing(left: Left) -> None:
+def test_tasks_without_a_handler_are_counted_by_every_node_and_block_nothing(left: Left) -> None:
     for api in left.apis:
         until(lambda api=api: left.waiting(api) == {"gone": TASKS, "resize": TASKS}, f"{api} counts them")  # type: ignore[misc]
     assert left.client.nodes()[0].counters["missing_handler"] == 2 * TASKS
@@ -87,7 +87,7 @@ def test_every_node_counts_what_waits_for_nobody_and_it_holds_up_nothing(left: L
     assert (why.code, "`quorate handlers rename gone NEW`" in why.sentence) == ("no-handler", True)
 
 
-def test_what_waits_and_what_still_comes_runs_under_the_new_name(left: Left) -> None:
+def test_a_rename_applies_to_queued_and_new_tasks(left: Left) -> None:
     client, folder = left.client, str(left.effects)
     # Given
     with pytest.raises(Refused, match="no node has a handler 'resize'"):
@@ -113,7 +113,7 @@ def test_what_waits_and_what_still_comes_runs_under_the_new_name(left: Left) -> 
         client.submit("resize", folder)
 
 
-def test_what_waits_for_nobody_can_be_purged(left: Left) -> None:
+def test_tasks_without_a_handler_can_be_purged(left: Left) -> None:
     left.client.purge("handler:gone")
     left.client.wait(left.keys["gone"], WITHIN_S)
     assert left.states("gone") == {TaskState.CANCELLED}

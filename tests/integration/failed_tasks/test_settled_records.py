@@ -1,4 +1,4 @@
-"""Dead tasks that were dealt with leave Kafka; those that wait for somebody stay."""
+"""Resolved dead tasks are deleted from Kafka, and unresolved ones are kept."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WITHIN_S = 20.0
 DONE, SUCCEEDED, OPEN, BEHIND = 1, 2, 3, 4
 
 
-def test_what_was_dealt_with_is_deleted_up_to_the_first_open_one(kafka: str, topic_prefix: str) -> None:
+def test_resolved_records_are_deleted_up_to_the_first_unresolved_one(kafka: str, topic_prefix: str) -> None:
     # Given four dead records of one partition, and a settlement
     topic = dead_topic(topic_prefix)
     ensure_topics(kafka, [topic])

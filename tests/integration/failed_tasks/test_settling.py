@@ -1,4 +1,4 @@
-"""What waits for an operator's word, on real nodes and a real broker: dead tasks, keys in doubt; and values that make many submits one."""
+"""Tests resolving dead tasks and tasks in doubt, and deduplication by unique values, on a real node."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Ground:
         return len(file.read_bytes().splitlines()) if file.exists() else 0
 
     def kill_tasks(self, repaired: Path, count: int) -> list[int]:
-        """Keys of so many dead tasks."""
+        """Submit `count` failing tasks, wait until they are dead, and return their keys."""
         calls = [(str(self.effects), str(repaired))] * count
         keys = [handle.key for handle in self.client.submit_many("fails", calls)]
         self.client.wait(keys, WITHIN_S)
@@ -71,7 +71,7 @@ class Ground:
         return [one for page in self.client.settle_dead(verb, chosen, who="tester") for one in page.tasks]
 
     def stored(self, keys: Sequence[int]) -> list[int]:
-        """How often each of them is in the task topic."""
+        """Return how many records each key has in the task topic."""
         found = read_record_keys(self.kafka, [tasks_topic(self.prefix)], timeout_s=WITHIN_S)
         return [found.count(key) for key in keys]
 
@@ -100,7 +100,7 @@ def nothing_dead_before(ground: Ground) -> None:
     ground.settle("discard", DeadFilter())
 
 
-def test_dead_tasks_are_listed_by_what_they_are_and_why_they_died(ground: Ground, tmp_path: Path) -> None:
+def test_dead_tasks_can_be_filtered_by_handler_error_time_and_key(ground: Ground, tmp_path: Path) -> None:
     # Given
     keys = ground.kill_tasks(tmp_path / "pump", 3)
     other = ground.client.submit("fails_otherwise", str(ground.effects))
@@ -116,7 +116,7 @@ def test_dead_tasks_are_listed_by_what_they_are_and_why_they_died(ground: Ground
     assert ground.counted("dead_open") == 4
 
 
-def test_a_dead_task_is_retried_once_however_often_it_is_asked_for(ground: Ground, tmp_path: Path) -> None:
+def test_a_repeated_retry_request_retries_a_dead_task_once(ground: Ground, tmp_path: Path) -> None:
     # Given
     repaired = tmp_path / "pump"
     [key] = ground.kill_tasks(repaired, 1)
@@ -136,7 +136,7 @@ def test_a_dead_task_is_retried_once_however_often_it_is_asked_for(ground: Groun
     assert ground.client.status(key).state is TaskState.DEAD
 
 
-def test_the_retry_of_an_exactly_once_task_asks_whether_the_dead_one_had_its_effect(ground: Ground) -> None:
+def test_retrying_an_exactly_once_task_checks_for_the_effect_of_the_dead_one(ground: Ground) -> None:
     handle = ground.client.submit("pays", str(ground.effects))
     handle.wait(WITHIN_S)
     [retried] = ground.settle("retry", DeadFilter(keys=(handle.key,)))
@@ -145,8 +145,8 @@ def test_the_retry_of_an_exactly_once_task_asks_whether_the_dead_one_had_its_eff
     assert (ground.runs(handle.key), ground.runs(retried.new_key)) == (1, 0)
 
 
-def test_retrying_all_does_not_go_on_with_what_died_again_meanwhile(ground: Ground, tmp_path: Path) -> None:
-    # Given more than fit one call
+def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(ground: Ground, tmp_path: Path) -> None:
+    # Given more dead tasks than one call handles
     keys = ground.kill_tasks(tmp_path / "pump", 450)
     # When each that is retried dies before the next call
     retried: list[SettledView] = []
@@ -158,8 +158,8 @@ def test_retrying_all_does_not_go_on_with_what_died_again_meanwhile(ground: Grou
     assert len(ground.dead()) == 450
 
 
-def test_a_retry_that_was_cut_off_goes_on_under_the_same_key(ground: Ground, tmp_path: Path) -> None:
-    """Its node died after the binding, before or after it stored the task: the two cases differ in `confirmed`."""
+def test_an_interrupted_retry_resumes_with_the_same_key(ground: Ground, tmp_path: Path) -> None:
+    """The node died after binding the new key, either before or after it stored the task (`confirmed`)."""
     repaired = tmp_path / "pump"
     unstored, stored = ground.kill_tasks(repaired, 2)
     repaired.touch()
@@ -179,7 +179,7 @@ def test_a_retry_that_was_cut_off_goes_on_under_the_same_key(ground: Ground, tmp
     assert ground.dead() == []
 
 
-def test_a_retry_that_dies_too_says_whose_retry_it_was(ground: Ground, tmp_path: Path) -> None:
+def test_a_dead_retry_names_its_original_task(ground: Ground, tmp_path: Path) -> None:
     [key] = ground.kill_tasks(tmp_path / "pump", 1)
     [done] = ground.settle("retry", DeadFilter(handler="fails"))
     ground.client.wait([done.new_key], WITHIN_S)
@@ -187,7 +187,7 @@ def test_a_retry_that_dies_too_says_whose_retry_it_was(ground: Ground, tmp_path:
     assert (one.key, one.retry_of) == (done.new_key, key)
 
 
-def test_many_are_discarded_in_slices_and_stay_discarded_after_a_restart(ground: Ground, tmp_path: Path) -> None:
+def test_a_bulk_discard_is_paged_and_survives_a_restart(ground: Ground, tmp_path: Path) -> None:
     # Given
     keys = ground.kill_tasks(tmp_path / "pump", 450)
     # When
@@ -205,7 +205,7 @@ def test_many_are_discarded_in_slices_and_stay_discarded_after_a_restart(ground:
     assert ground.counted("dead_open") == 0
 
 
-def test_a_record_that_is_no_task_is_listed_by_its_place_and_can_only_be_discarded(ground: Ground) -> None:
+def test_an_invalid_record_is_listed_by_offset_and_can_only_be_discarded(ground: Ground) -> None:
     # Given
     ground.store(tasks_topic(ground.prefix), b"stranger", b"no envelope")
     until(lambda: bool(ground.dead()), "it is listed")
@@ -221,7 +221,7 @@ def test_a_record_that_is_no_task_is_listed_by_its_place_and_can_only_be_discard
     assert ground.dead() == []
 
 
-def test_a_dead_record_whose_task_succeeded_after_all_is_none(ground: Ground) -> None:
+def test_a_dead_record_of_a_task_that_later_succeeded_is_not_listed(ground: Ground) -> None:
     """Its first run's node died between the dead record and the mark; the second run succeeded."""
     handle = ground.client.submit("works", str(ground.effects))
     handle.wait(WITHIN_S)
@@ -263,7 +263,7 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_pat
         assert ground.client.status(done).state is TaskState.DONE
         [page] = ground.client.doubts()
         assert (page.doubts, page.total) == ((), 0)
-        # and the repeat of an answer that got lost is no error
+        # And repeating a decision, as after a lost reply, is not an error
         assert ground.client.resolve_doubts([done], "executed")[0].error == ""
         assert ground.client.resolve_doubts([undone], "retry")[0].error == ""
         assert "the task has finished as done" in ground.client.resolve_doubts([done], "retry")[0].error
@@ -272,7 +272,7 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_pat
     ground.client.resume("handler:works")
 
 
-def test_all_submits_of_one_value_are_one_task(ground: Ground, tmp_path: Path) -> None:
+def test_submits_with_one_unique_value_create_one_task(ground: Ground, tmp_path: Path) -> None:
     # When
     first = ground.client.submit("works", str(ground.effects), unique="order:42")
     second = ground.client.submit("works", str(ground.effects), unique="order:42")
@@ -288,16 +288,14 @@ def test_all_submits_of_one_value_are_one_task(ground: Ground, tmp_path: Path) -
     assert ground.client.submit("works", str(ground.effects), unique="order:42").key == first.key
     assert ground.runs(first.key) == 1
     assert ground.stored([first.key]) == [1]
-    # and when the time of the binding is over, and it was executed
+    # And the value is free once its task has finished and the binding has expired
     [answer] = ground.client.submit_tasks([new_task("works", [str(ground.effects)], unique="short", unique_for_s=0.2)])
     ground.client.wait([answer.key], WITHIN_S)
-    time.sleep(0.25)  # the time of the binding is the subject
+    time.sleep(0.25)  # let the binding expire
     assert ground.client.submit("works", str(ground.effects), unique="short").key != answer.key
 
 
-def test_a_value_whose_first_submitter_died_before_it_stored_is_stored_by_who_meets_it(
-    ground: Ground, tmp_path: Path
-) -> None:
+def test_the_next_submit_stores_a_unique_task_whose_first_submitter_died(ground: Ground, tmp_path: Path) -> None:
     with ledger_member(ground.client, tmp_path) as member:
         # Given
         [first] = member.reserve(1)

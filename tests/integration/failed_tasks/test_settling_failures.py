@@ -46,7 +46,7 @@ class Group:
         self.effects.mkdir()
 
     def client(self, first: int = 0) -> Client:
-        """Asks this node first."""
+        """Return a client that tries node number `first` first."""
         return Client(",".join(self.apis[first:] + self.apis[:first]), timeout_s=WITHIN_S)
 
     def kill_leader(self) -> None:
@@ -69,7 +69,7 @@ def group(tmp_path: Path, kafka: str) -> Iterator[Group]:
 
 
 def test_all_submits_of_a_value_get_one_key_while_the_leader_is_killed(group: Group) -> None:
-    """Four clients, each through another node first, submit the same values; the leader dies when some are done."""
+    """Four clients submit the same values through different nodes, and the leader is killed partway."""
     # Given
     done: list[int] = []
     killed = threading.Event()
@@ -99,9 +99,7 @@ def test_all_submits_of_a_value_get_one_key_while_the_leader_is_killed(group: Gr
     assert group.ran() == set(first)
 
 
-def test_a_bulk_retry_that_is_killed_with_its_node_and_run_again_retries_each_once(
-    group: Group, tmp_path: Path
-) -> None:
+def test_repeating_an_interrupted_bulk_retry_retries_each_task_once(group: Group, tmp_path: Path) -> None:
     # Given
     repaired = tmp_path / "pump"
     with group.client() as client:
@@ -123,6 +121,6 @@ def test_a_bulk_retry_that_is_killed_with_its_node_and_run_again_retries_each_on
         assert again.returncode == 0, again.stderr
         assert [one for page in client.dead(DeadFilter()) for one in page.tasks] == []
         until(lambda: len(group.ran()) >= DEAD, "each retry has run")
-        # nothing was retried under two keys: all that was stored is executed, and it is as many as there were dead
+        # No task was retried under two keys: the backlog is empty, and each dead task caused one run
         until(lambda: all(lane.tasks == 0 for lane in client.lanes()[0].backlog), "nothing more waits in Kafka")
         assert len(group.ran()) == DEAD

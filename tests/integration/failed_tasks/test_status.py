@@ -1,4 +1,4 @@
-"""Where a task is, as any node tells it: claimed by a session, retrying, in doubt; on real nodes with a real broker."""
+"""Every node reports the same status for retrying, running and in-doubt tasks. Also tests `doctor` and `top`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WITHIN_S = 60.0
 
 
 class Ground:
-    """Two nodes, a client of both, and one of each."""
+    """Two nodes, with one client for both and one client for each."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -34,7 +34,7 @@ class Ground:
         self.client = Client(",".join(node["api"] for node in self.nodes), timeout_s=WITHIN_S)
 
     def all_say(self, key: int, is_so: Callable[[TaskStatus], bool]) -> TaskStatus:
-        """Waits until each node says so; what one of them said."""
+        """Wait until the status from every node satisfies `is_so`, and return the first node's."""
         deadline = time.monotonic() + WITHIN_S
         while not all(map(is_so, told := [client.status(key) for client in self.clients])):
             assert time.monotonic() < deadline, told
@@ -60,7 +60,7 @@ def test_a_task_whose_attempt_failed_is_retrying(ground: Ground, tmp_path: Path)
     assert (told.attempt, told.session, told.node) == (1, 0, None)
 
 
-def test_a_claimed_task_runs_on_a_session_of_a_node(ground: Ground, tmp_path: Path) -> None:
+def test_the_status_of_a_claimed_task_names_its_node_and_session(ground: Ground, tmp_path: Path) -> None:
     key = ground.client.submit("holds", str(tmp_path)).key
     told = ground.all_say(key, lambda one: one.state is TaskState.RUNNING and one.attempt == 1)
     sessions = {view.name: view.session for view in ground.client.nodes()}
@@ -71,7 +71,7 @@ def test_a_claimed_task_runs_on_a_session_of_a_node(ground: Ground, tmp_path: Pa
     assert ground.client.status(key) == TaskStatus(key=key, state=TaskState.DONE)
 
 
-def test_a_key_in_doubt_says_why_and_whose_it_was(ground: Ground, tmp_path: Path) -> None:
+def test_the_status_of_a_task_in_doubt_has_its_reason_and_session(ground: Ground, tmp_path: Path) -> None:
     with ledger_member(ground.client, tmp_path) as member:
         # Given
         doubted, held = member.reserve(2)
@@ -86,13 +86,13 @@ def test_a_key_in_doubt_says_why_and_whose_it_was(ground: Ground, tmp_path: Path
         told = ground.all_say(held, lambda one: one.state is TaskState.RUNNING)
         assert (told.attempt, told.session) == (1, session)
         assert told.node, "the address of a session that no node of ours has"
-    # and when that session is over, and nobody has taken its claim
+    # And after that session has closed, while no node has taken over the claim
     told = ground.all_say(held, lambda one: one.state is TaskState.WAITING)
     assert (told.attempt, told.session) == (1, session)
     assert [why.code for why in ground.client.explain(held).whys] == ["taken-over-soon"]
 
 
-def test_the_doctor_finds_nothing_wrong_with_a_cluster_that_is_well(ground: Ground) -> None:
+def test_doctor_reports_no_problems_for_a_healthy_cluster(ground: Ground) -> None:
     apis = ",".join(node["api"] for node in ground.nodes)
     ended = CliRunner().invoke(app, ["doctor", "--api", apis, "--json"])
     told = json.loads(ended.stdout)
@@ -100,7 +100,7 @@ def test_the_doctor_finds_nothing_wrong_with_a_cluster_that_is_well(ground: Grou
     assert {one["node"] for one in told["machines"]} == {node["name"] for node in ground.nodes}
 
 
-def test_top_shows_each_node_once_a_look(ground: Ground) -> None:
+def test_top_shows_every_node_in_each_refresh(ground: Ground) -> None:
     apis = ",".join(node["api"] for node in ground.nodes)
     options = ["--every", "0.2", "--count", "2"]
     looks = CliRunner().invoke(app, ["top", "--api", apis, "--json", *options]).stdout.splitlines()
