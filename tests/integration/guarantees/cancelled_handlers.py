@@ -1,4 +1,4 @@
-"""Handlers that run until they are told to stop, heed it or not, and note what they did in a folder."""
+"""Long-running handlers that honor or ignore cancellation, and record what they did in a folder."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _until_stopped(folder: str) -> None:
 
 @handler
 def runs(folder: str) -> None:
-    """Lets the interruption pass."""
+    """Run until cancelled, and let `TaskCancelled` propagate."""
     try:
         _until_stopped(folder)
     except TaskCancelled:
@@ -34,7 +34,7 @@ def runs(folder: str) -> None:
 
 @handler(lane="cpu-long")
 def stubborn(folder: str) -> None:
-    """Goes on as if nothing had been said."""
+    """Ignore cancellation."""
     while True:
         try:
             _until_stopped(folder)
@@ -55,7 +55,7 @@ def was_paid(folder: str, at_once: bool) -> bool:
 
 @handler(guarantee="exactly-once", check=was_paid, settle_s=0.1)
 def pays(folder: str, at_once: bool) -> None:
-    """The effect comes at once, or at the end."""
+    """Cause the effect at the start if `at_once`, otherwise at the end."""
     if at_once:
         (Path(folder) / "paid").touch()
     _until_stopped(folder)

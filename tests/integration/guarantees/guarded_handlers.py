@@ -1,4 +1,4 @@
-"""Handlers with guarantees. Each run, each effect and each question leaves a line in a file of the task's key."""
+"""Handlers for each guarantee. Runs, effects and checks are logged in one file per key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers that return something, nothing, or much; and one of each guarantee, for submits that ask for another."""
+"""Handlers with results of various sizes, and handlers for testing submits that override the guarantee."""
 
 from __future__ import annotations
 
@@ -29,28 +29,28 @@ def was_paid(*_: object) -> bool:
 
 @handler(check=was_paid)
 def pay(order: int) -> None:
-    """At-least-once where nobody says otherwise, and has a check."""
+    """Uses the default guarantee, and has a check."""
 
 
 @handler
 def tidy(order: int) -> None:
-    """The same, without one."""
+    """Uses the default guarantee, and has no check."""
 
 
 @handler(guarantee="at-least-once")
 def count(order: int) -> None:
-    """Says so itself."""
+    """Declares its own guarantee."""
 
 
 @handler
 def later(folder: str) -> None:
-    """Fails until a file is there, and then at leisure."""
+    """Ask for a retry in ten minutes, unless the file `well` exists."""
     if not (Path(folder) / "well").exists():
         raise RetryLater(600.0)
 
 
 @handler(guarantee="exactly-once", check=was_paid)
 def holds(folder: str) -> None:
-    """Runs until a file is there."""
+    """Run until the file `well` exists."""
     while not (Path(folder) / "well").exists():
         time.sleep(0.05)

@@ -1,4 +1,4 @@
-"""Handlers that fail in every way; each run leaves a line: when it began, and as which attempt."""
+"""Handlers that fail in various ways. Each run records its start time and attempt number."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ QUICK = Retry(max_attempts=4, base_s=0.2, cap_s=1.0)
 
 
 class Hopeless(ValueError):
-    """Not worth a second run."""
+    """An error that is never retried."""
 
 
 def _note(folder: str, context: Context) -> int:
-    """-> which run of this key it is."""
+    """Record this run, and return its attempt number."""
     with (Path(folder) / str(context.key)).open("a") as runs:
         runs.write(f"{time.time()} {context.attempt}\n")
     return context.attempt

@@ -1,4 +1,4 @@
-"""Cancellation in each state of a task, and groups of tasks, on real nodes with a real broker; one of the nodes dies."""
+"""Tests cancelling tasks in every state, and task groups, on three real nodes."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def notes(folder: Path) -> list[str]:
     return file.read_text().split() if file.exists() else []
 
 
-def test_a_task_that_waits_is_cancelled_and_never_begins(ground: Ground, tmp_path: Path) -> None:
+def test_a_cancelled_waiting_task_never_starts(ground: Ground, tmp_path: Path) -> None:
     client = ground.client
     pause_everywhere(ground, "handler:later")
     handle = client.submit("later", str(tmp_path))
@@ -87,14 +87,14 @@ def test_a_task_that_waits_is_cancelled_and_never_begins(ground: Ground, tmp_pat
     retried = client.submit("later", str(tmp_path))
     until(lambda: retried.status().state is TaskState.RETRYING)
     assert notes(tmp_path) == ["began"]
-    # and one whose attempt has failed, and whose next is due in ten minutes
+    # And a task whose retry is due in ten minutes can be cancelled too
     answer = retried.cancel()
     assert (answer.state, answer.attempt) == (CancelState.CANCELLED, 1)
     assert retried.status().state is TaskState.CANCELLED
 
 
 def test_a_delayed_task_is_cancelled_long_before_it_is_due(ground: Ground, tmp_path: Path) -> None:
-    """Far from due it stands in a topic of the delay tiers, near to it in the memory of a node."""
+    """`far` is stored in a delay tier, while `near` is already in a node's memory."""
     pause_everywhere(ground, "handler:runs")  # on a busy machine, `near` could otherwise start before it is cancelled
     far = ground.client.submit("runs", str(tmp_path), delay_s=3600.0)
     near = ground.client.submit("runs", str(tmp_path), delay_s=1.0)
@@ -106,7 +106,7 @@ def test_a_delayed_task_is_cancelled_long_before_it_is_due(ground: Ground, tmp_p
     assert notes(tmp_path) == []
 
 
-def test_a_run_that_heeds_is_interrupted_and_its_node_named(ground: Ground, tmp_path: Path) -> None:
+def test_cancel_interrupts_a_running_task_and_names_its_node(ground: Ground, tmp_path: Path) -> None:
     def cancel_a_run(folder: Path) -> CancelState:
         folder.mkdir()
         handle = ground.client.submit("runs", str(folder))
@@ -121,20 +121,22 @@ def test_a_run_that_heeds_is_interrupted_and_its_node_named(ground: Ground, tmp_
     assert CancelState.CANCELLED in (cancel_a_run(tmp_path / str(number)) for number in range(10))
 
 
-def test_a_run_that_does_not_heed_is_told_as_running_and_killed_if_asked(ground: Ground, tmp_path: Path) -> None:
+def test_a_task_that_ignores_cancellation_keeps_running_until_it_is_killed(ground: Ground, tmp_path: Path) -> None:
     handle = ground.client.submit("stubborn", str(tmp_path))
     until(lambda: notes(tmp_path))
     answer = handle.cancel()
     assert answer.state is CancelState.RUNNING
     assert answer.node in ground.addresses
-    until(lambda: handle.status().state is TaskState.RUNNING)  # nodes tell one another once a second
+    until(lambda: handle.status().state is TaskState.RUNNING)  # nodes exchange their running tasks once per second
     handle.cancel(kill=True)
     handle.wait(WITHIN_S)
     assert handle.status().state is TaskState.CANCELLED
 
 
 @pytest.mark.parametrize("was_paid", [True, False])
-def test_the_check_of_an_exactly_once_task_says_how_it_ended(ground: Ground, tmp_path: Path, was_paid: bool) -> None:
+def test_the_check_decides_the_outcome_of_a_cancelled_exactly_once_task(
+    ground: Ground, tmp_path: Path, was_paid: bool
+) -> None:
     handle = ground.client.submit("pays", str(tmp_path), was_paid)
     until(lambda: notes(tmp_path))
     assert handle.cancel().state in (CancelState.RUNNING, CancelState.TOO_LATE, CancelState.CANCELLED)
@@ -143,7 +145,7 @@ def test_the_check_of_an_exactly_once_task_says_how_it_ended(ground: Ground, tmp
     assert notes(tmp_path) == ["began"]
 
 
-def test_what_is_over_or_never_was_is_said_so(ground: Ground) -> None:
+def test_cancel_reports_finished_and_unknown_tasks(ground: Ground) -> None:
     handle = ground.client.submit("doubled", 4)
     assert handle.result(WITHIN_S) == 8
     late, unknown = ground.client.cancel([handle.key, 2**62])
@@ -151,7 +153,7 @@ def test_what_is_over_or_never_was_is_said_so(ground: Ground) -> None:
     assert handle.result(WITHIN_S) == 8
 
 
-def test_a_group_tells_how_far_it_is_and_brings_its_results(ground: Ground) -> None:
+def test_a_group_reports_progress_and_yields_results(ground: Ground) -> None:
     group = ground.client.submit_many("doubled", [(number,) for number in (*range(600), -1, -2)])
     results = group.results(WITHIN_S)
     assert sorted(next(results).value for _ in range(600)) == list(range(0, 1200, 2))
@@ -168,7 +170,7 @@ def test_a_group_tells_how_far_it_is_and_brings_its_results(ground: Ground) -> N
     assert group[3].result() == 6
 
 
-def test_an_asyncio_group_does_the_same(ground: Ground) -> None:
+def test_an_async_group_yields_results_and_an_async_handle_cancels(ground: Ground) -> None:
     async def session() -> tuple[TaskCounts, set[int], int]:
         async with AsyncClient(",".join(ground.addresses.values()), timeout_s=WITHIN_S) as client:
             group = await client.submit_many("doubled", [(1,), (2,)])
@@ -182,8 +184,8 @@ def test_an_asyncio_group_does_the_same(ground: Ground) -> None:
     assert asyncio.run(session()) == (TaskCounts(done=2), {2, 4}, True)
 
 
-def test_a_task_of_a_node_that_dies_is_cancelled_when_that_is_sure(ground: Ground, tmp_path: Path) -> None:
-    """It runs without a claim; only the end of its node's session says that it does not any more."""
+def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(ground: Ground, tmp_path: Path) -> None:
+    """The task runs without a claim, so only the end of its node's session proves that it has stopped."""
     handle = ground.client.submit("stubborn", str(tmp_path))
     until(lambda: notes(tmp_path))
     node = until(lambda: handle.status().node)

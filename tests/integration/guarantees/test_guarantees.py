@@ -1,4 +1,4 @@
-"""The three guarantees on real nodes with a real broker: what runs again, what is asked first, and what never runs twice."""
+"""Tests the three guarantees on real nodes: which tasks run again, which are checked first, and which never rerun."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WITHIN_S = 60.0
 
 
 class Ground:
-    """Nodes, their broker, a client, and the folder of lines."""
+    """A cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int = 1, workers: int = 1) -> None:
         prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -64,14 +64,14 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-def test_an_undisturbed_exactly_once_task_runs_once_and_nobody_is_asked(ground: Ground) -> None:
+def test_a_successful_exactly_once_task_runs_once_without_a_check(ground: Ground) -> None:
     key = ground.submit("once", "")
     assert ground.ended(key) is TaskState.DONE
     assert ground.lines(key) == ["run-1", "effect"]
     assert ground.client.result(key, WITHIN_S) == "attempt 1"
 
 
-def test_its_check_is_asked_before_the_first_run_when_it_wants_so(ground: Ground) -> None:
+def test_check_when_always_runs_the_check_before_the_first_attempt(ground: Ground) -> None:
     key = ground.submit("always_asked", "")
     (ground.folder / str(key)).touch()
     assert ground.ended(key) is TaskState.DONE
@@ -79,26 +79,26 @@ def test_its_check_is_asked_before_the_first_run_when_it_wants_so(ground: Ground
 
 
 @pytest.mark.parametrize("how", ["raises-after", "dies-after"])
-def test_what_failed_after_its_effect_is_found_done_and_does_not_run_again(ground: Ground, how: str) -> None:
+def test_a_task_that_failed_after_its_effect_is_checked_and_not_rerun(ground: Ground, how: str) -> None:
     key = ground.submit("once", how)
     assert ground.ended(key) is TaskState.DONE
     assert ground.lines(key) == ["run-1", "effect", "check-True"]
 
 
-def test_what_failed_before_its_effect_is_asked_and_runs_again(ground: Ground) -> None:
+def test_a_task_that_failed_before_its_effect_is_checked_and_rerun(ground: Ground) -> None:
     key = ground.submit("once", "raises-before")
     assert ground.ended(key) is TaskState.DONE
     assert ground.lines(key) == ["run-1", "check-False", "run-2", "effect"]
 
 
 @pytest.mark.parametrize("how", ["raises", "dies"])
-def test_an_at_most_once_task_never_runs_again_whatever_its_policy_of_retries(ground: Ground, how: str) -> None:
+def test_an_at_most_once_task_ignores_its_retry_policy(ground: Ground, how: str) -> None:
     key = ground.submit("at_most_once", how)
     assert ground.ended(key) is TaskState.DEAD
     assert ground.lines(key) == ["run-1"]
 
 
-def test_a_submit_may_ask_for_more_than_its_handler_promises(ground: Ground) -> None:
+def test_a_submit_can_request_a_stronger_guarantee(ground: Ground) -> None:
     key = ground.submit("at_least_once", "raises-after", guarantee="exactly-once")
     assert ground.ended(key) is TaskState.DONE
     assert ground.lines(key) == ["run-1", "effect", "check-True"]
@@ -108,12 +108,12 @@ def test_a_submit_may_ask_for_more_than_its_handler_promises(ground: Ground) -> 
 
 
 def runner(ground: Ground, key: int) -> psutil.Process | None:
-    """In which the task hangs."""
+    """Return the worker process in which the task hangs, if any."""
     pids = [line.removeprefix("pid-") for line in ground.lines(key) if line.startswith("pid-")]
     return psutil.Process(int(pids[0])) if pids else None
 
 
-def test_after_a_node_is_killed_others_ask_first_and_what_is_at_most_once_is_abandoned(
+def test_after_a_node_is_killed_exactly_once_tasks_are_checked_and_at_most_once_tasks_do_not_rerun(
     tmp_path: Path, kafka: str
 ) -> None:
     ground = Ground(tmp_path, kafka, nodes=3, workers=3)
@@ -127,7 +127,7 @@ def test_after_a_node_is_killed_others_ask_first_and_what_is_at_most_once_is_aba
         (victim,) = [node["pid"] for node in ground.nodes if node["pid"] in parents]
         # When
         os.kill(victim, signal.SIGKILL)
-        # Then: what hung there is settled by others, without a second run
+        # Then another node completes the task without running it again
         key = next(key for key in once if f"pid-{found[0].pid}" in ground.lines(key))
         assert ground.ended(key) is TaskState.DONE
         assert [line for line in ground.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]

@@ -1,4 +1,4 @@
-"""Results are kept for their time, whatever dies; a node reads from Kafka what it does not hold; expired ones are never told wrongly."""
+"""Results survive failures until they expire, are read from Kafka when not cached, and never expire into `None`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> N
 
 
 class Ground:
-    """Some nodes, and a client of all."""
+    """A cluster, and a client for all its nodes."""
 
     def __init__(self, folder: Path, kafka: str, nodes: int, result_ttl_s: float) -> None:
         self.kafka, self.prefix = kafka, f"t{uuid.uuid4().hex[:12]}"
@@ -65,7 +65,7 @@ class Ground:
         return False
 
     def stored(self) -> dict[tuple[str, int], int]:
-        """The ends of the results topic."""
+        """Return the end offsets of the results topic."""
         return TopicEnds(self.kafka, [results_topic(self.prefix)]).read(10.0)
 
     def close(self) -> None:
@@ -98,7 +98,7 @@ def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_a
         for api in living:
             assert [ground.result(key, api) for key in keys] == [2 * number for number in range(50)]
         assert ground.client.submit("doubled", 22, unique="order:1").key == only
-        # and when
+        # When all nodes restart
         ground.cluster.down()
         ground.cluster.up()
         # Then
@@ -109,7 +109,7 @@ def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_a
         assert ground.client.submit("nothing").result(WITHIN_S) is None
 
 
-def test_a_result_that_is_too_much_for_the_nodes_memory_is_read_from_kafka(tmp_path: Path, kafka: str) -> None:
+def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka) as ground:
         size = 800_000
         keys = [handle.key for handle in ground.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
@@ -119,7 +119,7 @@ def test_a_result_that_is_too_much_for_the_nodes_memory_is_read_from_kafka(tmp_p
 
 
 @pytest.mark.slow
-def test_a_result_whose_time_is_over_is_gone_and_is_not_said_to_be_none(tmp_path: Path, kafka: str) -> None:
+def test_an_expired_result_raises_result_gone_instead_of_returning_none(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka, result_ttl_s=5.0) as ground:
         # Given
         some, none = ground.client.submit("doubled", 4), ground.client.submit("nothing")
@@ -129,7 +129,7 @@ def test_a_result_whose_time_is_over_is_gone_and_is_not_said_to_be_none(tmp_path
         until(lambda: ground.is_gone(some.key), "the result has expired")
         # Then
         assert none.result(WITHIN_S) is None, "it is known that there never was one"
-        # and when Kafka has deleted it, some time after a node told the floor, and the node is started again
+        # When a node has published the expiry watermark, Kafka has deleted the result, and the node restarts
         until(lambda: ground.stored() != results, "the floor is told")
         delete_below(kafka, results)
         ground.cluster.down()
@@ -139,23 +139,23 @@ def test_a_result_whose_time_is_over_is_gone_and_is_not_said_to_be_none(tmp_path
         assert ground.client.submit("nothing").result(WITHIN_S) is None
 
 
-def test_kafka_keeps_results_for_their_time_and_a_slack(tmp_path: Path, kafka: str) -> None:
+def test_result_retention_is_the_ttl_plus_slack(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka, result_ttl_s=FAR_S) as ground:
-        ground.client.submit("doubled", 1).result(WITHIN_S)  # the reader of results is there
+        ground.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
         asked = ConfigResource(ResourceType.TOPIC, results_topic(ground.prefix))
         admin = AdminClient({"bootstrap.servers": kafka})
         [found] = admin.describe_configs([asked]).values()
         assert int(found.result(10)["retention.ms"].value) == int((FAR_S + slack_s(FAR_S)) * 1000)
 
 
-def test_a_topic_that_cannot_be_set_is_a_reason_and_no_error(kafka: str, topic_prefix: str) -> None:
+def test_a_failure_to_set_retention_is_returned_and_not_raised(kafka: str, topic_prefix: str) -> None:
     assert f"retention of {topic_prefix}.none was not set" in (
         keep_for(kafka, f"{topic_prefix}.none", FAR_S, FAR_S) or ""
     )
 
 
 class Reader:
-    """ResultReader as a node reads them. `handed_out` is what its ledger would say."""
+    """A started `ResultReader`. `handed_out` stands in for the ledger's highest reserved key."""
 
     def __init__(self, kafka: str, prefix: str, producer: TaskProducer, handed_out: int | None) -> None:
         self.errors: list[BaseException] = []
@@ -172,7 +172,7 @@ class Reader:
 
 
 @pytest.mark.slow
-def test_a_reader_that_begins_while_kafka_is_away_reads_when_it_is_back(broker: DevBroker, topic_prefix: str) -> None:
+def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topic_prefix: str) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(broker.bootstrap, topics)
     producer = TaskProducer(broker.bootstrap, acks="all", name="test")
@@ -189,7 +189,7 @@ def test_a_reader_that_begins_while_kafka_is_away_reads_when_it_is_back(broker: 
         producer.stop()
 
 
-def test_the_floor_of_what_expired_is_told_to_those_who_start_later(kafka: str, topic_prefix: str) -> None:
+def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(kafka, topics)
     producer = TaskProducer(kafka, acks="all", name="test")
@@ -201,21 +201,21 @@ def test_the_floor_of_what_expired_is_told_to_those_who_start_later(kafka: str, 
         return readers[-1].results
 
     try:
-        # Given a result that expired under the eyes of a first reader
+        # Given results that expire while a first reader is running
         stored = [(topics[0], encode_key(key), b"r") for key in (7, 40)]
         assert producer.produce_many(stored, timeout_s=20) == [None, None]
         before = ends.read(10.0)
         first = read(None)
         until(lambda: first.find(40).is_gone and first.find(7).is_gone, "both have expired")
         until(lambda: sum(ends.read(10.0).values()) > sum(before.values()), "the floor was told")
-        # When Kafka deletes it
+        # When Kafka deletes them
         delete_below(kafka, before)
-        # Then a second reader knows up to where it knows nothing, and asks no ledger
+        # Then a second reader knows up to which key results may have expired, without asking the ledger
         second = read(None)
         until(lambda: second.has_read_all(1.0), "the second reader has read all")
         assert second.find(40) == second.find(8) == Found(is_gone=True)
         assert second.find(41) == Found()
-        # and when the floor is gone as well, only the ledger can say
+        # And when the watermark is deleted too, readers depend on the ledger
         delete_below(kafka, ends.read(10.0))
         third, fourth = read(None), read(100)
         until(lambda: fourth.has_read_all(1.0), "the fourth reader has read all")

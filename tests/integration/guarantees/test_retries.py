@@ -1,4 +1,4 @@
-"""Retries on real nodes with a real broker: they come in time, as often as their policy says, and wait in Kafka while nodes die."""
+"""Retries on real nodes follow their policy, run on time, and survive in Kafka when nodes die."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Ground:
         return self.client.submit(handler, str(self.folder), *arguments).key
 
     def runs(self, key: int) -> list[tuple[float, int]]:
-        """When each began, and as which attempt."""
+        """Return the start time and attempt number of each run."""
         lines = (self.folder / str(key)).read_text().splitlines()
         return [(float(at), int(attempt)) for at, attempt in map(str.split, lines)]
 
@@ -73,7 +73,7 @@ def test_a_handler_that_fails_twice_succeeds_at_its_third_attempt(ground: Ground
     assert ground.client.result(key, WITHIN_S) == 3
 
 
-def test_after_the_last_attempt_the_dead_record_tells_all_of_them(ground: Ground) -> None:
+def test_the_dead_record_lists_every_attempt(ground: Ground) -> None:
     key = ground.submit("fails")
     assert ground.ended(key) == [TaskState.DEAD]
     runs = ground.runs(key)
@@ -90,7 +90,7 @@ def test_after_the_last_attempt_the_dead_record_tells_all_of_them(ground: Ground
 
 
 @pytest.mark.parametrize("after_s", [2.0, 16.0], ids=["in memory", "through a delay tier"])
-def test_a_retry_later_comes_after_its_time_and_not_long_after(ground: Ground, after_s: float) -> None:
+def test_retry_later_runs_on_time(ground: Ground, after_s: float) -> None:
     def lateness_s() -> float:
         key = ground.submit("comes_back_later", after_s)
         assert ground.ended(key) == [TaskState.DONE]
@@ -103,7 +103,7 @@ def test_a_retry_later_comes_after_its_time_and_not_long_after(ground: Ground, a
 
 
 @pytest.mark.parametrize("handler", ["is_hopeless", "fails_once_for_all"])
-def test_an_error_that_is_never_retried_and_a_handler_without_retries_end_at_once(ground: Ground, handler: str) -> None:
+def test_a_non_retryable_error_or_disabled_retries_dead_letter_immediately(ground: Ground, handler: str) -> None:
     key = ground.submit(handler)
     assert ground.ended(key) == [TaskState.DEAD]
     assert ground.attempts(key) == [1]
@@ -116,7 +116,7 @@ def test_a_task_that_kills_its_worker_thrice_is_dead(ground: Ground) -> None:
     assert "3 attempts failed with executor.errors.TaskDied" in ground.dead(key).error
 
 
-def test_a_time_limit_is_an_attempt(ground: Ground) -> None:
+def test_a_timeout_uses_an_attempt(ground: Ground) -> None:
     key = ground.submit("is_too_slow")
     assert ground.ended(key) == [TaskState.DEAD]
     assert ground.attempts(key) == [1, 2]
@@ -138,7 +138,7 @@ def test_retries_wait_in_kafka_while_the_node_is_killed(ground: Ground) -> None:
         assert runs[-1][0] - runs[0][0] >= 8.0
 
 
-def test_when_a_node_dies_for_good_the_others_go_on_with_what_waited_on_its_tiers(tmp_path: Path, kafka: str) -> None:
+def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path, kafka: str) -> None:
     # Given: three nodes, and tasks that wait on a tier for their next attempt
     ground = Ground(tmp_path, kafka, nodes=3)
     try:
@@ -155,7 +155,8 @@ def test_when_a_node_dies_for_good_the_others_go_on_with_what_waited_on_its_tier
             first_s, again_s = runs[0][0], next(at for at, attempt in runs if attempt == 2)
             assert again_s - first_s >= 20.0
             late_s.append(again_s - first_s - 20.0)
-        assert sum(late < 2.0 for late in late_s) > len(keys) / 4, sorted(late_s)  # of the living nodes' tiers
+        # those in the partitions of the surviving nodes
+        assert sum(late < 2.0 for late in late_s) > len(keys) / 4, sorted(late_s)
         assert max(late_s) < 30.0
     finally:
         ground.client.close()

@@ -1,4 +1,4 @@
-"""The guarantee that a submit asks for, on a real node: what is refused, what stands in the record, what a cluster's default changes."""
+"""Tests the guarantee requested by a submit: what is refused, what is stored, and how the cluster default applies."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def ground(folder: Path, kafka: str, guarantee: str) -> Iterator[Ground]:
         made.cluster.down()
 
 
-def test_a_submit_asks_for_more_care_and_nothing_else(tmp_path: Path, kafka: str) -> None:
+def test_a_submit_stores_only_a_guarantee_that_it_may_strengthen(tmp_path: Path, kafka: str) -> None:
     with ground(tmp_path, kafka, LEAST) as made, made.client as client:
         # When
         wanted = {
@@ -68,7 +68,7 @@ def test_a_submit_asks_for_more_care_and_nothing_else(tmp_path: Path, kafka: str
         assert made.stored() == wanted | {answers[1].key: None}
 
 
-def test_the_clusters_default_holds_for_handlers_that_say_nothing(tmp_path: Path, kafka: str) -> None:
+def test_the_cluster_default_applies_to_handlers_without_a_guarantee(tmp_path: Path, kafka: str) -> None:
     with ground(tmp_path, kafka, MOST) as made, made.client as client:
         # When
         wanted = {
@@ -83,9 +83,7 @@ def test_the_clusters_default_holds_for_handlers_that_say_nothing(tmp_path: Path
         assert made.stored() == wanted
 
 
-def test_exactly_once_by_default_is_refused_at_the_start_where_a_handler_has_no_check(
-    tmp_path: Path, kafka: str
-) -> None:
+def test_a_node_with_an_exactly_once_default_refuses_a_handler_without_a_check(tmp_path: Path, kafka: str) -> None:
     made = Ground(tmp_path, kafka, EXACTLY)
     try:
         with pytest.raises(LocalClusterError, match="needs a check"):

@@ -1,4 +1,4 @@
-"""Nodes with `--sync interval`: they run tasks, and commit offsets behind flushes of the ledger; killed at once, they forget nothing."""
+"""With `--sync interval`, offsets are committed after the ledger is flushed, so killing all nodes loses no marks."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def stored(kafka: str, prefix: str) -> int:
         return sum(reader.get_watermark_offsets(part, timeout=10)[1] for part in parts)
 
 
-def test_what_was_done_is_committed_behind_a_flush_and_known_after_all_nodes_were_killed(
+def test_committed_tasks_stay_done_after_all_nodes_are_killed(
     tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Given
