@@ -1,7 +1,7 @@
-"""One `KeyService` in a process of its own, driven by lines of JSON on stdin, answering with lines of JSON on stdout.
+"""Runs one `KeyService` in its own process. It reads JSON commands from stdin and writes JSON replies to stdout.
 
-`key_service_worker.py CLUSTER DIRECTORY SYNC LISTEN [PEER ...]`. Commands: ["ready", timeout_s], ["statistics"],
-["reserve", count, timeout_s], ["missing", [[first, stop], ...]], ["run"] (reserve and execute without end, reporting each answered step).
+Usage: `key_service_worker.py CLUSTER DIRECTORY SYNC LISTEN [PEER ...]`. See `obey` for the commands. ["run"] reserves
+and marks keys forever, and reports each acknowledged step.
 """
 
 from __future__ import annotations

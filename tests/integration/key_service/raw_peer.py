@@ -1,4 +1,4 @@
-"""Helpers of the tests of links: a loop that drives them until something is true, and a peer written by hand that may misbehave."""
+"""Helpers for the tests of peer links: a loop that drives the links, and a raw peer that can violate the protocol."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ CLUSTER = "test"
 
 
 def ordered_addresses(count: int = 2) -> list[str]:
-    """The last has the greatest id and calls at once."""
+    """Return free addresses in ascending order. The last has the highest ID, so it dials without waiting."""
     return sorted(free_addresses(count))
 
 
 class Clock:
-    """Real time that a test can move on."""
+    """A monotonic clock that a test can advance."""
 
     def __init__(self) -> None:
         self.ahead_s = 0.0
@@ -41,7 +41,7 @@ class Clock:
 
 
 class Loop:
-    """Receives for several nodes in turn; `events[node]` is all that each has heard."""
+    """Polls the links of several nodes in turn. `events[node]` holds everything that a node has received."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, SocketLinks] = {}
@@ -71,7 +71,7 @@ class Loop:
 
 
 class RawPeer:
-    """A blocking connection to `address`, byte by byte under the test's control. Its reads drive the loop meanwhile."""
+    """A connection to `address` whose bytes the test controls. It keeps driving the loop while it waits to read."""
 
     def __init__(self, loop: Loop, address: str, tls: ssl.SSLContext | None = None) -> None:
         host, _, port = address.rpartition(":")
@@ -96,7 +96,7 @@ class RawPeer:
         self.sock.settimeout(0.0)
 
     def hear(self) -> dict[str, Any] | None:
-        """The next message; None at the end of the connection, `ended` says how."""
+        """Return the next message, or None if the connection has closed. `ended` then holds the reason."""
         found: list[dict[str, Any]] = []
 
         def came() -> bool:
@@ -127,7 +127,7 @@ class RawPeer:
         return word
 
     def join(self, node: str, cluster: str = CLUSTER) -> None:
-        """Becomes the link of `node`."""
+        """Complete the handshake as `node`."""
         self.say(Hello(own=Identity(cluster=cluster, node=node), to=self.address))
         message = self.hear()
         assert message is not None
@@ -135,7 +135,7 @@ class RawPeer:
         self.say(Confirm())
 
     def is_closed(self) -> bool:
-        """Whatever still comes is thrown away."""
+        """Return whether the connection is closed, discarding any pending data."""
         try:
             while self.sock.recv(4096):
                 pass

@@ -1,7 +1,7 @@
-"""A real file system of 4 MiB, filled to the last byte: nothing acknowledged is lost, and with room again the node goes on.
+"""The journal loses no acknowledged entry when the disk is full or no file can be opened, and recovers afterwards.
 
-It is a tmpfs inside a mount namespace of its own (`unshare`), seen by the writing process only; where the machine allows no
-such namespace the test says so. The same rules on a simulated disk are in tests/unit/consensus/storage/test_journal_trouble.py.
+The disk is a 4 MiB tmpfs in a private mount namespace; that test is skipped where `unshare` is not permitted.
+tests/unit/consensus/storage/test_journal_trouble.py tests the same rules on a simulated disk.
 """
 
 from __future__ import annotations
@@ -101,13 +101,13 @@ assert [entry[1] for entry in start().journal[:]] == list(range(1, index + 1))
 """
 
 
-def test_a_ledger_that_can_open_no_file_waits_until_it_can(tmp_path: Path) -> None:
+def test_storage_recovers_after_running_out_of_file_descriptors(tmp_path: Path) -> None:
     command = [sys.executable, "-c", OPENER, str(tmp_path)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
 
 
-def test_a_full_file_system_costs_no_acknowledged_entry(tmp_path: Path) -> None:
+def test_a_full_file_system_loses_no_acknowledged_entry(tmp_path: Path) -> None:
     mount = ["unshare", "-rm", "sh", "-c", 'mount -t tmpfs -o size=4m none "$1" && shift && exec "$@"', "sh"]
     target = str(tmp_path)
     if shutil.which("unshare") is None or subprocess.run([*mount, target, "true"], check=False).returncode:

@@ -1,4 +1,4 @@
-"""Every call of the key service in each of its forms, on one real node; what it shows; what the next life of the node finds."""
+"""Tests the blocking, future and async calls of `KeyService`, their errors, and its state after a restart."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def service(address: str, tmp_path: Path) -> Iterator[KeyService]:
         yield keys
 
 
-def test_each_call_answers(service: KeyService, address: str) -> None:
+def test_each_blocking_call_returns_the_expected_result(service: KeyService, address: str) -> None:
     session = service.session
     assert session is not None
     a, b, c, d, e, f = service.reserve(6)
@@ -71,7 +71,7 @@ def test_each_call_answers(service: KeyService, address: str) -> None:
     assert [answer.kind for answer in service.cancel([f, c])] == [CancelKind.CANCELLED, CancelKind.TOO_LATE]
     assert service.is_executed(f, linearizable=True)
     assert service.members() == (address,)
-    assert service.add_member(address) == (address,)  # there already: nothing to do
+    assert service.add_member(address) == (address,)  # already a member, so this changes nothing
     [shown] = service.sessions()
     assert (shown.number, shown.node, shown.open) == (session, address, True)
     statistics = service.statistics()
@@ -101,7 +101,7 @@ def test_each_call_can_be_awaited(service: KeyService) -> None:
     asyncio.run(use())
 
 
-def test_a_call_of_many_keys_is_one_call(service: KeyService) -> None:
+def test_one_call_can_claim_and_mark_many_keys(service: KeyService) -> None:
     block = service.reserve(20_000)
     claimed = service.claim([(key, 0) for key in block])
     assert {answer.kind for answer in claimed} == {ClaimKind.GO}
@@ -111,7 +111,7 @@ def test_a_call_of_many_keys_is_one_call(service: KeyService) -> None:
     assert service.statistics().claims_count == 0
 
 
-def test_the_next_life_of_a_node_recovers_what_the_former_had_claimed(address: str, tmp_path: Path) -> None:
+def test_a_restarted_node_recovers_its_earlier_claims(address: str, tmp_path: Path) -> None:
     with KeyService(address, [], tmp_path) as keys:
         a, b = keys.reserve(2)
         keys.claim([(a, 0), (b, 0)])
@@ -125,7 +125,7 @@ def test_the_next_life_of_a_node_recovers_what_the_former_had_claimed(address: s
 
 
 class Notes:
-    """A table as another package would bring it: lines of text, none of them empty."""
+    """An extension table, as another package would define it, that stores non-empty lines of text."""
 
     name, version, opcodes = "notes", 1, (64,)
 
@@ -147,14 +147,14 @@ class Notes:
         self.lines = tuple(b"".join(pieces).decode().split()) if pieces else ()
 
 
-def test_a_table_of_another_package_takes_commands_and_is_there_in_the_next_life(address: str, tmp_path: Path) -> None:
+def test_an_extension_table_applies_commands_and_survives_a_restart(address: str, tmp_path: Path) -> None:
     notes = Notes()
     with KeyService(address, [], tmp_path, tables=[notes]) as keys:
-        # When commands are given in all three forms.
+        # When commands are sent through the blocking, future and async calls
         assert keys.command([64, "one"]) == 1
         assert keys.command_future([64, "two"]).result(5.0) == 2
         assert asyncio.run(keys.acommand([64, "three"])) == 3
-        # Then what the table refuses, and what no table knows, is refused, and the caller's faults are the caller's.
+        # Then invalid and unknown commands are refused, and a reserved opcode raises ValueError
         with pytest.raises(Refused, match="an empty note"):
             keys.command([64, ""])
         with pytest.raises(Refused, match="an empty note"):
@@ -164,21 +164,21 @@ def test_a_table_of_another_package_takes_commands_and_is_there_in_the_next_life
         with pytest.raises(ValueError, match="opcode"):
             keys.command([1])
         assert notes.lines == ("one", "two", "three")
-    # And the next life finds it.
+    # And the table is restored after a restart
     again = Notes()
     with KeyService(address, [], tmp_path, tables=[again]) as keys:
         keys.barrier()
         assert again.lines == ("one", "two", "three")
 
 
-def test_beyond_loopback_a_node_needs_certificates_or_to_be_told(tmp_path: Path) -> None:
+def test_a_non_loopback_address_requires_certificates(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="certificates"):
         KeyService("192.0.2.1:7400", [], tmp_path).start()
     with pytest.raises(Refused, match="not started"):
         KeyService("127.0.0.1:7400", [], tmp_path).high_water()
 
 
-def test_a_service_starts_once_for_its_tables_hold_its_first_life(address: str, tmp_path: Path) -> None:
+def test_a_stopped_service_cannot_be_restarted(address: str, tmp_path: Path) -> None:
     service = KeyService(address, [], tmp_path)
     with service:
         service.barrier()
@@ -186,7 +186,7 @@ def test_a_service_starts_once_for_its_tables_hold_its_first_life(address: str, 
         service.start()
 
 
-def test_a_status_that_no_frame_could_carry_is_refused_and_the_service_goes_on(service: KeyService) -> None:
+def test_an_oversized_status_is_refused_without_stopping_the_service(service: KeyService) -> None:
     service.broadcast_status(bytes(STATUS_BYTES_MAX))
     with pytest.raises(Refused, match="too long"):
         service.broadcast_status(bytes(STATUS_BYTES_MAX + 1))
@@ -276,7 +276,7 @@ WRONG_CALLS: list[tuple[Callable[[Any], Any], str]] = [
 ]
 
 
-def test_a_wrong_argument_is_named_and_the_service_goes_on(service: KeyService) -> None:
+def test_an_invalid_argument_is_named_without_stopping_the_service(service: KeyService) -> None:
     for call, says in WRONG_CALLS:
         with pytest.raises(quorate.Refused, match=says) as caught:
             call(service)

@@ -1,4 +1,6 @@
-"""Three real processes with one ledger: what was answered survives SIGKILL, no key comes twice, and every call ends in time."""
+"""With three real processes, acknowledged marks survive SIGKILL, no key is issued twice, and calls meet their
+deadlines.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ Range = tuple[int, int]
 
 
 class Worker(LineProcess):
-    """One life of one process. `keys` and `marked` hold what it has answered so far."""
+    """One run of a key service process. `keys` and `marked` hold the ranges that it has acknowledged."""
 
     def __init__(
         self, directory: Path, listen: str, peers: Iterable[str], *, cluster: str = "test", sync: str = "always"
@@ -51,18 +53,18 @@ class Worker(LineProcess):
         return self
 
     def statistics(self) -> list[Any]:
-        """[leader, is this one the leader, state hash]"""
+        """Return [leader, whether this node is the leader, state hash]."""
         return self.ask("statistics", answers=("statistics",))
 
     def mark_more(self, count: int) -> None:
-        """Returns after `count` further answered marks."""
+        """Wait for `count` more acknowledged marks."""
         self.forget_lines()
         for _ in range(count):
             self.wait("marked")
 
 
 class Group:
-    """Three workers, restartable under the same address and directory; remembers all lives."""
+    """Three workers that restart with the same address and directory. `lives` holds every process ever started."""
 
     def __init__(self, directory: Path, sync: str) -> None:
         self._directory, self._sync = directory, sync
@@ -94,14 +96,14 @@ class Group:
         pytest.fail("no leader within 15 s")
 
     def kill_all(self) -> None:
-        """Ends every process without a farewell: whatever was answered until now must be on disk."""
+        """Kill every process with SIGKILL, so that only what is on disk survives."""
         for worker in self.workers:
             worker.process.send_signal(signal.SIGKILL)
         for worker in self.workers:
             worker.kill()
 
     def check(self) -> None:
-        """All promises at once, over all lives."""
+        """Check that no key was issued twice, no acknowledged mark was lost, and the replicas agree."""
         handed_out = sorted(block for life in self.lives for block in life.keys)
         for (_, stop), (first, _) in itertools.pairwise(handed_out):
             assert stop <= first, f"keys {first} to {stop - 1} were handed out twice"
@@ -121,7 +123,7 @@ class Group:
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Callable[..., Worker]]:
-    """Starts single workers in the same directory; none outlives the test."""
+    """Yield a function that starts a single worker, always in the same directory. All are closed after the test."""
     with ExitStack() as stack:
 
         def start(listen: str, *, cluster: str = "test") -> Worker:
@@ -142,14 +144,14 @@ def group(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Group]:
         group.close()
 
 
-def test_a_killed_leader_costs_no_mark_and_doubles_no_key(group: Group) -> None:
+def test_killing_the_leader_loses_no_mark_and_duplicates_no_key(group: Group) -> None:
     # Given three nodes at work
     for worker in group.workers:
         worker.tell("run")
     for worker in group.workers:
         worker.mark_more(5)
 
-    # When the leader dies, the others go on, and it comes back to work
+    # When the leader is killed, the others continue, and it rejoins
     killed = group.leader()
     group.workers[killed].kill()
     for place, worker in enumerate(group.workers):
@@ -159,7 +161,7 @@ def test_a_killed_leader_costs_no_mark_and_doubles_no_key(group: Group) -> None:
     back.tell("run")
     back.mark_more(5)
 
-    # Then nothing answered is lost, and the three agree, also after the whole group was killed at work
+    # Then no acknowledged mark is lost and the replicas agree, even after all three are killed under load
     group.kill_all()
     group.start_all()
     group.check()
@@ -179,7 +181,7 @@ def test_marks_survive_the_death_of_all_three(group: Group) -> None:
     group.check()
 
 
-def test_without_a_majority_calls_end_by_their_deadline_and_work_resumes_when_one_returns(group: Group) -> None:
+def test_without_a_quorum_calls_fail_by_their_deadline_and_succeed_when_it_returns(group: Group) -> None:
     # Given a leader that lost both its followers
     survivor = group.leader()
     others = [place for place in range(3) if place != survivor]
@@ -265,10 +267,10 @@ def test_a_stalled_raft_thread_does_not_hold_its_callers(tmp_path: Path) -> None
         assert len(service.reserve(5)) == 5
 
 
-LEASE_S = 5.0  # of a test that does not end one: a busy machine renews it late
+LEASE_S = 5.0  # generous, because a busy machine renews the lease late
 
 
-def test_the_own_lease_names_its_session_and_is_renewed_by_the_clock_that_all_read(tmp_path: Path) -> None:
+def test_the_lease_names_its_session_and_is_renewed_on_the_monotonic_clock(tmp_path: Path) -> None:
     [listen] = free_addresses(1)
     service = KeyService(listen, [], tmp_path / "data", lease_s=LEASE_S)
     assert service.lease() == (0, 0.0)

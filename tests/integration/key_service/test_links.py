@@ -1,4 +1,4 @@
-"""Links over real sockets: two nodes find one another, strangers are refused by name and disturb nobody, the dead are found."""
+"""Tests peer links over real sockets: connecting, rejecting invalid peers, detecting dead links, and bounded queues."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.integration
 
 
 def linked_pair(loop: Loop, clock: Callable[[], float] = time.monotonic) -> tuple[str, str]:
-    """Two nodes with a link; the greater one called, it goes by `clock`."""
+    """Link two nodes and return their addresses. The one with the higher ID dials, and uses `clock`."""
     lesser, greater = ordered_addresses()
     loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER))
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER, clock=clock)).dial(lesser)
@@ -42,7 +42,7 @@ def linked_pair(loop: Loop, clock: Callable[[], float] = time.monotonic) -> tupl
 
 
 def assert_works(loop: Loop, one: str, other: str) -> None:
-    """A message each way, over the link that is there."""
+    """Check that a message gets through in each direction."""
     for source, target in ((one, other), (other, one)):
         mark = {"type": "ping", "mark": random.random()}
         assert loop.nodes[source].send(target, mark)
@@ -67,9 +67,9 @@ def test_messages_arrive_whole_and_in_order_both_ways(loop: Loop) -> None:
     assert loop.messages(lesser) == loop.messages(greater) == sent
 
 
-def test_two_nodes_that_call_one_another_at_once_settle_on_one_link(loop: Loop) -> None:
+def test_simultaneous_dials_result_in_one_link(loop: Loop) -> None:
     for seed in range(100):
-        # Given: clocks that stand still, so that only the first calls count; the patience of the lesser id has ended
+        # Given frozen clocks, so that neither node redials, and a lower ID whose wait before dialing is over
         rng = random.Random(seed)
         nodes = lesser, greater = ordered_addresses()
         times = {lesser: 0.0, greater: 0.0}
@@ -97,7 +97,7 @@ def test_two_nodes_that_call_one_another_at_once_settle_on_one_link(loop: Loop) 
         loop.nodes.clear()
 
 
-def test_no_call_begins_while_a_welcome_is_unanswered(loop: Loop) -> None:
+def test_no_dial_starts_while_a_handshake_is_unconfirmed(loop: Loop) -> None:
     """Else both connections could become the link, each replacing the other."""
     # Given
     lesser, greater = ordered_addresses()
@@ -126,7 +126,7 @@ def _accepts(listener: socket.socket) -> bool:
     return True
 
 
-def test_a_node_that_nobody_knows_yet_calls_even_with_the_lesser_id(loop: Loop) -> None:
+def test_a_node_with_the_lower_id_dials_after_a_wait(loop: Loop) -> None:
     lesser, greater = ordered_addresses()
     clock = Clock()
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER))
@@ -183,7 +183,7 @@ OTHER = Identity(cluster=CLUSTER, node="127.0.0.1:9")
         ("half a frame", Reason.SILENT),
     ],
 )
-def test_a_stranger_is_refused_by_name_told_why_and_disturbs_nobody(
+def test_an_invalid_handshake_is_refused_with_a_reason_and_does_not_affect_other_links(
     loop: Loop, caplog: pytest.LogCaptureFixture, first_bytes: Any, reason: Reason
 ) -> None:
     # Given
@@ -225,7 +225,7 @@ def test_a_stranger_is_refused_by_name_told_why_and_disturbs_nobody(
     assert [record.args[1] for record in caplog.records if record.args] == [reason.value]  # once, not three times
 
 
-def test_a_caller_of_another_cluster_reads_why_in_its_own_log(loop: Loop, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_node_of_another_cluster_logs_why_it_was_refused(loop: Loop, caplog: pytest.LogCaptureFixture) -> None:
     lesser, greater = ordered_addresses()
     loop.add(lesser, SocketLinks(lesser, cluster="one"))
     loop.add(greater, SocketLinks(greater, cluster="two")).dial(lesser)
@@ -235,7 +235,7 @@ def test_a_caller_of_another_cluster_reads_why_in_its_own_log(loop: Loop, caplog
 
 
 def test_an_address_that_leads_to_another_node_is_named(loop: Loop, caplog: pytest.LogCaptureFixture) -> None:
-    """As through a wrong port mapping: `bind` makes the id and the real address differ."""
+    """Simulates a wrong port mapping: with `bind`, the node's ID differs from its real address."""
     lesser, middle, greater = ordered_addresses(3)
     loop.add("wrong", SocketLinks(middle, cluster=CLUSTER, bind=lesser))
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER)).dial(lesser)
@@ -243,7 +243,9 @@ def test_an_address_that_leads_to_another_node_is_named(loop: Loop, caplog: pyte
     assert f"this is node {middle}, not {lesser}" in caplog.text
 
 
-def test_rubbish_on_a_link_ends_it_and_it_comes_back(loop: Loop, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_corrupt_frame_closes_the_link_and_the_peer_can_reconnect(
+    loop: Loop, caplog: pytest.LogCaptureFixture
+) -> None:
     own, peer = ordered_addresses()
     loop.add(own, SocketLinks(own, cluster=CLUSTER))
     for _ in range(2):
@@ -258,7 +260,7 @@ def test_rubbish_on_a_link_ends_it_and_it_comes_back(loop: Loop, caplog: pytest.
     assert "does not match its checksum" in caplog.text
 
 
-def test_a_peer_that_dies_and_returns_is_called_again(loop: Loop) -> None:
+def test_a_restarted_peer_is_redialed(loop: Loop) -> None:
     lesser, greater = linked_pair(loop)
     for _ in range(3):
         loop.nodes.pop(lesser).close()
@@ -268,7 +270,7 @@ def test_a_peer_that_dies_and_returns_is_called_again(loop: Loop) -> None:
         assert_works(loop, lesser, greater)
 
 
-def test_a_link_is_dead_after_a_while_without_a_byte_and_alive_with_one(loop: Loop) -> None:
+def test_an_idle_link_times_out_unless_data_is_pending(loop: Loop) -> None:
     # Given
     clock = Clock()
     own, peer = ordered_addresses()
@@ -276,14 +278,14 @@ def test_a_link_is_dead_after_a_while_without_a_byte_and_alive_with_one(loop: Lo
     raw = RawPeer(loop, own)
     raw.join(peer)
     loop.until(lambda: loop.events[own] == [Connected(peer)])
-    # When bytes came, though time jumped while nobody read them (a stopped process)
+    # When data arrived but time jumped before it was read, as in a suspended process
     raw.send_message({"type": "ping"})
     clock.ahead_s += 3 * IDLE_S
     loop.turn()
     # Then
     loop.until(lambda: loop.messages(own) == [{"type": "ping"}])
     assert Disconnected(peer) not in loop.events[own]
-    # When none came
+    # When no data arrives
     clock.ahead_s += IDLE_S + 0.1
     # Then
     loop.until(lambda: loop.events[own][-1] == Disconnected(peer))
@@ -291,7 +293,7 @@ def test_a_link_is_dead_after_a_while_without_a_byte_and_alive_with_one(loop: Lo
     raw.close()
 
 
-def test_a_peer_that_does_not_read_fills_a_bounded_queue_and_loses_nothing_of_it(loop: Loop) -> None:
+def test_a_slow_reader_fills_a_bounded_queue_without_losing_messages(loop: Loop) -> None:
     # Given
     own, peer = ordered_addresses()
     links = loop.add(own, SocketLinks(own, cluster=CLUSTER))
@@ -319,7 +321,7 @@ def test_a_peer_that_does_not_read_fills_a_bounded_queue_and_loses_nothing_of_it
     raw.close()
 
 
-def test_a_flood_of_silent_strangers_stays_bounded_and_disturbs_no_link(loop: Loop) -> None:
+def test_a_flood_of_silent_connections_is_bounded_and_does_not_affect_links(loop: Loop) -> None:
     # Given: a slow clock, so that no deadline helps
     lesser, greater = ordered_addresses()
     loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, clock=lambda: time.monotonic() / 20))
@@ -350,7 +352,7 @@ def test_a_flood_of_silent_strangers_stays_bounded_and_disturbs_no_link(loop: Lo
 
     loop.until(lambda: still_open() <= UNIDENTIFIED_MAX)
     assert [e for events in loop.events.values() for e in events if isinstance(e, Disconnected)] == []
-    # And a true peer still gets in among them
+    # And a valid peer can still connect
     newcomer = RawPeer(loop, lesser)
     newcomer.join("127.0.0.1:1")
     loop.until(lambda: Connected("127.0.0.1:1") in loop.events[lesser])
@@ -358,7 +360,7 @@ def test_a_flood_of_silent_strangers_stays_bounded_and_disturbs_no_link(loop: Lo
         sock.close()
 
 
-def test_a_wake_from_another_thread_ends_the_wait_also_when_it_came_before(loop: Loop) -> None:
+def test_wake_interrupts_a_current_or_later_receive(loop: Loop) -> None:
     (own,) = ordered_addresses(1)
     links = loop.add(own, SocketLinks(own, cluster=CLUSTER))
     links.wake()
@@ -371,8 +373,8 @@ def test_a_wake_from_another_thread_ends_the_wait_also_when_it_came_before(loop:
     assert links.receive(0.0) == []
 
 
-def test_no_wake_is_lost_however_many_threads_call(loop: Loop) -> None:
-    """Each waits until the loop has seen what it left there; a lost wake would let it wait for the loop's own time."""
+def test_no_wake_is_lost_under_concurrent_calls(loop: Loop) -> None:
+    """Each thread waits until the loop has seen its item. After a lost wake, that wait times out."""
     # Given
     (own,) = ordered_addresses(1)
     links = loop.add(own, SocketLinks(own, cluster=CLUSTER))
@@ -412,7 +414,7 @@ def test_no_wake_is_lost_however_many_threads_call(loop: Loop) -> None:
     assert not too_late.is_set()
 
 
-def test_a_name_server_that_hangs_never_holds_up_receive(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_hanging_dns_lookup_does_not_block_receive(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
     # Given
     clock = Clock()
     lesser, greater = linked_pair(loop, clock)
@@ -441,7 +443,7 @@ def test_a_name_server_that_hangs_never_holds_up_receive(loop: Loop, monkeypatch
     loop.until(lambda: Connected(named) in loop.events[greater])
 
 
-def test_every_address_of_a_name_is_tried_at_once(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_addresses_of_a_name_are_tried_in_one_dial(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
     # Given a name with three addresses; the node listens on the last
     port = int(ordered_addresses(1)[0].rpartition(":")[2])
     called, caller = f"a.name:{port}", f"b.name:{ordered_addresses(1)[0].rpartition(':')[2]}"
@@ -458,12 +460,12 @@ def test_every_address_of_a_name_is_tried_at_once(loop: Loop, monkeypatch: pytes
     monkeypatch.setattr(socket, "getaddrinfo", three)
     # When
     loop.nodes[caller].dial(called)
-    # Then: within one call, for its clock hardly moves
+    # Then the first dial succeeds; the clock is too slow for a redial
     loop.until(lambda: loop.events[caller] == [Connected(called)])
 
 
 @pytest.mark.parametrize("peer", ["nowhere", "a b\0:7", ":", "x:99999", "no.such.name.invalid:7", "ü" * 80 + ":7"])
-def test_a_peer_that_is_no_address_is_said_and_harms_nobody(
+def test_an_invalid_peer_address_is_logged_and_does_not_affect_other_links(
     loop: Loop, caplog: pytest.LogCaptureFixture, peer: str
 ) -> None:
     lesser, greater = linked_pair(loop)
@@ -486,7 +488,7 @@ def test_a_port_in_use_and_a_foreign_address_are_named(loop: Loop) -> None:
         SocketLinks("nowhere", cluster=CLUSTER)
 
 
-def test_a_forgotten_peer_is_closed_and_not_called_again(loop: Loop) -> None:
+def test_a_forgotten_peer_is_disconnected_and_not_redialed(loop: Loop) -> None:
     clock = Clock()
     lesser, greater = linked_pair(loop, clock)
     loop.nodes[greater].forget(lesser)
@@ -525,7 +527,7 @@ while True:
 
 
 @pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="no /proc, to count descriptors")
-def test_without_file_descriptors_it_keeps_listening_and_its_link_works(loop: Loop) -> None:
+def test_links_survive_running_out_of_file_descriptors(loop: Loop) -> None:
     # Given
     own, peer = ordered_addresses()
     process = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""Whatever callers say, and whatever answers a call: no exception leaves `receive`, and true peers still get in."""
+"""Fuzzes the handshake in both directions: `receive` never raises, and valid peers can still connect."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ STRANGERS = 250
 
 
 def something(rng: random.Random, own: str, other: str) -> bytes:
-    """Words in any order, frames of anything, cut and flipped; now and then what other servers say."""
+    """Return random handshake messages and frames, some truncated, corrupted or from other protocols."""
     names = [own, other, "127.0.0.1:9", "nowhere"]
     identity = Identity(
         cluster=rng.choice([CLUSTER, CLUSTER, "elsewhere"]),
@@ -71,7 +71,7 @@ def something(rng: random.Random, own: str, other: str) -> bytes:
 
 
 @pytest.mark.parametrize("with_tls", [False, True])
-def test_no_caller_gets_in_by_chance_or_stops_the_loop(loop: Loop, tmp_path: Path, with_tls: bool) -> None:
+def test_random_inbound_data_neither_stops_the_loop_nor_passes_tls(loop: Loop, tmp_path: Path, with_tls: bool) -> None:
     # Given
     rng = random.Random(f"callers {with_tls}")
     own, peer = ordered_addresses()
@@ -87,13 +87,13 @@ def test_no_caller_gets_in_by_chance_or_stops_the_loop(loop: Loop, tmp_path: Pat
     for _ in range(STRANGERS):
         with socket.create_connection((host, int(port)), 5) as stranger:
             for _ in range(rng.choice([1, 2, 3])):
-                with suppress(OSError):  # it may be thrown out already
+                with suppress(OSError):  # the node may have closed the connection already
                     stranger.sendall(something(rng, own, peer))
                 loop.turn(0.0)
             loop.turn(0.001)
         if rng.random() < 0.1:
             clock.ahead_s += HANDSHAKE_S
-    # Then: plain, some guessed a whole greeting; with TLS nobody can
+    # Then no link exists with TLS. Without TLS, some random handshakes are valid.
     assert not with_tls or loop.events[own] == []
     if not with_tls:
         newcomer = RawPeer(loop, own)
@@ -104,7 +104,7 @@ def test_no_caller_gets_in_by_chance_or_stops_the_loop(loop: Loop, tmp_path: Pat
 
 
 @pytest.mark.parametrize("with_tls", [False, True])
-def test_whatever_answers_a_call_does_not_stop_the_loop(loop: Loop, tmp_path: Path, with_tls: bool) -> None:
+def test_random_replies_to_a_dial_do_not_stop_the_loop(loop: Loop, tmp_path: Path, with_tls: bool) -> None:
     # Given
     rng = random.Random(f"answers {with_tls}")
     own, peer = ordered_addresses()

@@ -1,4 +1,4 @@
-"""Links with mutual TLS: the same promises, and whose certificate does not fit is refused in words that both sides read."""
+"""Tests peer links with mutual TLS: delivery, certificate errors that both sides can read, and certificate renewal."""
 
 from __future__ import annotations
 
@@ -68,10 +68,10 @@ def test_messages_arrive_whole_and_in_order_both_ways(loop: Loop, folder: Path) 
     assert loop.messages(lesser) == loop.messages(greater) == sent
 
 
-def test_two_nodes_that_call_one_another_at_once_settle_on_one_link(loop: Loop, folder: Path) -> None:
+def test_simultaneous_dials_result_in_one_link(loop: Loop, folder: Path) -> None:
     nodes = lesser, greater = ordered_addresses()
     for seed in range(30):
-        # Given: clocks that stand still, so that only the first calls count
+        # Given frozen clocks, so that neither node redials
         rng = random.Random(seed)
         times = {lesser: 0.0, greater: 0.0}
         for node in nodes:
@@ -97,9 +97,7 @@ def test_two_nodes_that_call_one_another_at_once_settle_on_one_link(loop: Loop, 
         loop.nodes.clear()
 
 
-def test_a_certificate_of_another_node_does_not_make_this_one(
-    loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_certificate_of_another_node_is_refused(loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture) -> None:
     # Given
     own, peer = ordered_addresses()
     loop.add(own, secured(folder, own))
@@ -127,7 +125,7 @@ def test_a_certificate_of_another_node_does_not_make_this_one(
         ("old TLS", "failed: unsupported protocol", "protocol version"),
     ],
 )
-def test_who_has_no_good_certificate_is_refused_before_a_word_is_heard(
+def test_an_invalid_certificate_is_refused_before_any_message_is_read(
     loop: Loop, folder: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture, kind: str, said: str, alert: str
 ) -> None:
     # Given
@@ -175,7 +173,9 @@ def test_a_refused_certificate_is_named_in_the_log_of_both(
     assert "the certificate of 127.0.0.1 is not accepted" in caplog.text
 
 
-def test_a_node_without_tls_reads_that_it_is_wanted(loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_node_without_tls_logs_that_its_peer_requires_it(
+    loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     lesser, greater = ordered_addresses()
     loop.add(lesser, secured(folder, lesser))
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER)).dial(lesser)
@@ -183,7 +183,7 @@ def test_a_node_without_tls_reads_that_it_is_wanted(loop: Loop, folder: Path, ca
     assert loop.events == {lesser: [], greater: []}
 
 
-def test_a_node_with_tls_reads_that_the_others_have_none(
+def test_a_node_with_tls_logs_that_its_peer_does_not_use_it(
     loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     lesser, greater = ordered_addresses()
@@ -194,7 +194,7 @@ def test_a_node_with_tls_reads_that_the_others_have_none(
 
 
 @pytest.mark.parametrize("begin", [b"", b"\x16\x03\x01", b"\x16\x03\x01\x00\x05hello", b"\x17" * 40])
-def test_rubbish_and_silence_instead_of_tls_end_by_name(
+def test_garbage_or_silence_instead_of_tls_closes_the_connection_with_a_reason(
     loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture, begin: bytes
 ) -> None:
     # Given
@@ -217,7 +217,7 @@ def test_rubbish_and_silence_instead_of_tls_end_by_name(
     stranger.close()
 
 
-def test_a_peer_that_does_not_read_fills_a_bounded_queue_and_loses_nothing_of_it(loop: Loop, folder: Path) -> None:
+def test_a_slow_reader_fills_a_bounded_queue_without_losing_messages(loop: Loop, folder: Path) -> None:
     # Given
     own, peer = ordered_addresses()
     links = loop.add(own, secured(folder, own))
@@ -232,7 +232,7 @@ def test_a_peer_that_does_not_read_fills_a_bounded_queue_and_loses_nothing_of_it
     assert links._links[peer].stream.unsent_bytes <= OUT_BYTES_MAX * 1.01  # TLS adds a little
     # Then
     for n in range(sent):
-        if n % 10 == 0:  # one that says nothing for some seconds is taken for dead
+        if n % 10 == 0:  # a peer that is silent for several seconds is considered dead
             raw.send_message({"type": "x"})
         message = raw.hear()
         assert message is not None
@@ -241,7 +241,7 @@ def test_a_peer_that_does_not_read_fills_a_bounded_queue_and_loses_nothing_of_it
     raw.close()
 
 
-def test_nodes_whose_certificates_have_run_out_come_back_with_new_files_and_without_a_restart(
+def test_renewed_certificates_replace_expired_ones_without_a_restart(
     loop: Loop, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -262,7 +262,7 @@ def test_nodes_whose_certificates_have_run_out_come_back_with_new_files_and_with
     caller.dial(lesser)
     loop.until(lambda: loop.events[greater] == [Connected(lesser)])
     assert caplog.text.count("certificate_expires_soon") == 2
-    # When they run out, a link that stands is kept, and no new one is made
+    # When they expire, an existing link is kept but no new link can be made
     assert caller.identity is not None
     loop.until(lambda: caller.identity.ends.timestamp() < time.time())
     caller.forget(lesser)
@@ -274,7 +274,7 @@ def test_nodes_whose_certificates_have_run_out_come_back_with_new_files_and_with
     assert caplog.text.count("certificate_renewed") == 2
 
 
-def test_renewed_files_that_cannot_be_used_leave_the_old_ones_in_force(
+def test_invalid_renewed_files_leave_the_old_certificate_in_use(
     loop: Loop, folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     own, peer = ordered_addresses()

@@ -1,4 +1,4 @@
-"""The group changes by one command, one node at a time, while it works; changes outlive restarts; who left disturbs nobody."""
+"""Tests Raft membership changes under load: adding and removing nodes, restarts, non-voting nodes and lost disks."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Group:
         return found[0]
 
     def agree(self) -> bool:
-        """All replicas have the same state, and have applied as much."""
+        """Return whether all replicas have the same state hash and applied index."""
         return len({(s.statistics().state_hash, s.statistics().last_applied) for s in self.services.values()}) == 1
 
 
@@ -79,9 +79,7 @@ def group(tmp_path: Path) -> Iterator[Group]:
             service.stop()
 
 
-def test_a_new_node_catches_up_by_snapshot_and_log_while_the_group_works_and_counts_after_a_restart(
-    group: Group,
-) -> None:
+def test_a_new_member_catches_up_and_is_still_a_voter_after_a_restart(group: Group) -> None:
     a, b, c, d = group.addresses
     first = group.services[a]
     keys = first.reserve(2_000)
@@ -110,7 +108,7 @@ def test_a_new_node_catches_up_by_snapshot_and_log_while_the_group_works_and_cou
         group.services[d].reserve(1, timeout_s=2.0)  # two of four are no majority
 
 
-def test_nodes_without_a_vote_work_and_outlive_their_leader(group: Group) -> None:
+def test_a_non_voting_node_works_and_survives_a_leader_change(group: Group) -> None:
     a, b, c, d = group.addresses
     worker = group.start(d, joining=True, peers=[a, b, c])
     worker.wait_ready(WITHIN_S)
@@ -119,21 +117,21 @@ def test_nodes_without_a_vote_work_and_outlive_their_leader(group: Group) -> Non
     leader = group.leader()
     assert set(group.services[leader].members()) == {a, b, c}
     assert group.services[leader].nodes() == sorted(group.addresses)
-    # The leader dies, and nobody waits for the fourth when the others elect
+    # When the leader stops, the election does not need the non-voting node
     group.stop(leader)
     assert worker.reserve(1, timeout_s=WITHIN_S).start == keys.stop
     assert all(worker.executed(keys[:5]))
-    # Its own end costs the group nothing
+    # Stopping the non-voting node does not affect the group
     group.stop(d)
     survivor = next(iter(group.services.values()))
     survivor.reserve(1, timeout_s=WITHIN_S)
-    # It comes back as it was
+    # It keeps its state after a restart
     again = group.start(d, joining=True, peers=[a, b, c])
     again.wait_ready(WITHIN_S)
     assert all(again.executed(keys[:5]))
 
 
-def test_the_vote_of_a_lost_member_goes_to_a_node_without_one(group: Group) -> None:
+def test_a_non_voting_node_replaces_a_lost_voter(group: Group) -> None:
     a, b, c, d = group.addresses
     group.start(d, joining=True, peers=[a, b, c]).wait_ready(WITHIN_S)
     leader = group.services[group.leader()]
@@ -149,7 +147,7 @@ def test_the_vote_of_a_lost_member_goes_to_a_node_without_one(group: Group) -> N
     leader.reserve(1, timeout_s=WITHIN_S)
 
 
-def test_a_removed_node_raises_no_term_and_gets_no_majority(group: Group) -> None:
+def test_a_removed_node_forces_no_election_and_does_not_count_toward_the_quorum(group: Group) -> None:
     a, b, c, _ = group.addresses
     leader = group.leader()
     leaving = next(address for address in (a, b, c) if address != leader)
@@ -158,7 +156,7 @@ def test_a_removed_node_raises_no_term_and_gets_no_majority(group: Group) -> Non
     term = staying.statistics().term
 
     removed = group.services[leaving]
-    eventually(lambda: leaving not in removed.members())  # it hears of it
+    eventually(lambda: leaving not in removed.members())  # it learns of its removal
     group.stop(leaving)
     again = group.start(leaving)  # an operator forgot to take it away
     quiet_since = time.monotonic()
@@ -183,7 +181,7 @@ def test_a_leader_that_is_removed_hands_over_first(group: Group) -> None:
     group.services[new].reserve(1, timeout_s=WITHIN_S)
 
 
-def test_a_node_that_is_not_there_is_not_added_and_the_group_goes_on(group: Group) -> None:
+def test_an_unreachable_node_is_not_added(group: Group) -> None:
     first = group.services[group.addresses[0]]
     with pytest.raises(ConsensusError):
         first.add_member(group.addresses[3], timeout_s=2.0)
@@ -202,7 +200,7 @@ def test_a_leader_that_is_stopped_hands_over_without_an_election_timeout(group: 
     group.services[group.leader()].reserve(1, timeout_s=WITHIN_S)
 
 
-def test_a_joining_node_without_a_group_has_no_majority_of_its_own(tmp_path: Path) -> None:
+def test_a_joining_node_has_no_quorum_on_its_own(tmp_path: Path) -> None:
     own, other = free_addresses(2)
     alone = KeyService(own, [other], tmp_path, cluster="membership", joining=True)
     alone.start()
@@ -213,7 +211,7 @@ def test_a_joining_node_without_a_group_has_no_majority_of_its_own(tmp_path: Pat
         alone.stop()
 
 
-def test_a_lost_disk_may_be_replaced_by_an_empty_one_and_does_no_harm_before_it_has_caught_up(group: Group) -> None:
+def test_a_node_with_a_wiped_disk_does_not_count_until_it_has_caught_up(group: Group) -> None:
     a, b, c = group.addresses[:3]
     leader = group.leader()
     lost, lagging = (address for address in (a, b, c) if address != leader)
@@ -224,7 +222,7 @@ def test_a_lost_disk_may_be_replaced_by_an_empty_one_and_does_no_harm_before_it_
     shutil.rmtree(group.directory / lost.replace(":", "_"))
     group.stop(leader)
 
-    for address in (lost, lagging):  # a majority, and none of the two has what was answered
+    for address in (lost, lagging):  # a quorum, but neither node has the acknowledged marks
         group.start(address)
     with pytest.raises(NoQuorum):
         group.services[lost].wait_ready(3.0)
@@ -237,7 +235,7 @@ def test_a_lost_disk_may_be_replaced_by_an_empty_one_and_does_no_harm_before_it_
     assert group.services[lost].is_executed(keys[0], linearizable=True, timeout_s=WITHIN_S)  # it counts again
 
 
-def test_a_node_that_missed_a_removal_does_not_say_that_the_member_is_back(group: Group) -> None:
+def test_a_node_with_stale_membership_does_not_confirm_a_change(group: Group) -> None:
     leader = group.leader()
     lagging, removed = (address for address in group.addresses[:3] if address != leader)
     fourth = group.addresses[3]

@@ -1,6 +1,6 @@
-"""Members whose names come late, or name another address after a restart, as in clusters of containers.
+"""Members cope with host names that resolve late, or to a new address after a restart, as in container clusters.
 
-Names stand in a hosts file of the test's own, in a mount namespace.
+The test uses its own hosts file, in a mount namespace.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ for each in members:
 """
 
 
-def test_a_name_that_comes_late_is_waited_for_and_one_that_moves_is_followed(tmp_path: Path) -> None:
+def test_members_wait_for_a_late_dns_name_and_follow_a_changed_address(tmp_path: Path) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("")
     inside = ["unshare", "-rm", "sh", "-c", 'mount --bind "$1" /etc/hosts && shift && exec "$@"', "sh", str(hosts)]

@@ -1,4 +1,4 @@
-"""A fault on the ledger's own thread is heard: calls end, the owner is told, nothing waits for ever."""
+"""When the Raft thread fails or stops, calls fail instead of hanging, and the owner is notified."""
 
 import threading
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.timing import assert_fast_once, timed
 pytestmark = pytest.mark.integration
 
 
-def test_a_journal_that_cannot_be_written_stops_the_service_aloud(tmp_path: Path) -> None:
+def test_a_journal_write_failure_stops_the_service_and_calls_on_failure(tmp_path: Path) -> None:
     told = threading.Event()
     service = KeyService(free_addresses(1)[0], [], tmp_path, on_failure=lambda _error: told.set())
     service.start()
@@ -29,20 +29,20 @@ def test_a_journal_that_cannot_be_written_stops_the_service_aloud(tmp_path: Path
         service.stop()
 
 
-def test_a_group_of_one_answers_as_soon_as_its_disk_has_it(tmp_path: Path) -> None:
-    """Nobody else's answer wakes it: without care each call waits for the next timer."""
+def test_a_single_node_replies_as_soon_as_its_write_is_durable(tmp_path: Path) -> None:
+    """No peer's reply wakes the Raft thread, so each call could end up waiting for the next timer."""
     with KeyService(free_addresses(1)[0], [], tmp_path) as service:
         assert_fast_once(timed(lambda: [service.barrier() for _ in range(20)]), below_s=20 * STEP_S / 2)
 
 
-def test_a_call_that_comes_while_the_thread_ends_is_refused_and_never_waits(tmp_path: Path) -> None:
+def test_a_call_that_races_with_shutdown_is_refused(tmp_path: Path) -> None:
     service = KeyService(free_addresses(1)[0], [], tmp_path)
     service.start()
     try:
         service.wait_ready(20)
         raft = service._started()
         raft.stop()
-        raft._stopping.clear()  # as a caller saw it that looked just before the end
+        raft._stopping.clear()  # as seen by a caller that checked just before the stop
         with pytest.raises(ConsensusError, match="has stopped"):
             service.reserve_future(1).result(10)
     finally:

@@ -1,4 +1,4 @@
-"""A ledger outlives its majority: read from what is left, and gone on with by one node."""
+"""Tests recovery after losing the quorum: reading a stored ledger, backing it up, and restarting from one node."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def group(tmp_path: Path) -> Iterator[Group]:
     made.stop()
 
 
-def test_one_survivor_goes_on_with_all_that_was_answered(group: Group, tmp_path: Path) -> None:
+def test_one_survivor_recovers_all_acknowledged_changes(group: Group, tmp_path: Path) -> None:
     survivor, *lost, newcomer = group.nodes
     first = group.members[survivor]
     keys = first.reserve(100)
@@ -70,7 +70,7 @@ def test_one_survivor_goes_on_with_all_that_was_answered(group: Group, tmp_path:
     assert group.members[newcomer].executed(keys) == [True] * 60 + [False] * 40
 
 
-def test_a_working_ledger_is_saved_to_a_file_that_tells_when_it_is_damaged(group: Group, tmp_path: Path) -> None:
+def test_a_live_ledger_can_be_backed_up_and_a_damaged_backup_is_detected(group: Group, tmp_path: Path) -> None:
     node = group.nodes[0]
     file = tmp_path / "copy"
     for _ in range(20):
@@ -88,7 +88,7 @@ def test_a_working_ledger_is_saved_to_a_file_that_tells_when_it_is_damaged(group
         StoredLedger(file)
 
 
-def test_what_is_no_ledger_is_refused_by_name(group: Group, tmp_path: Path) -> None:
+def test_an_invalid_or_locked_ledger_path_is_refused(group: Group, tmp_path: Path) -> None:
     (tmp_path / "text").write_text("a")
     for path in (tmp_path / "none", tmp_path / "text", tmp_path):
         with pytest.raises(DataDirectoryError, match=str(path)):
