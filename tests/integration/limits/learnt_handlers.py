@@ -1,4 +1,4 @@
-"""Handlers without a declared lane, for what a cluster learns of them."""
+"""A handler without a declared lane, so that the cluster has to learn its label."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers for the tests that look into the queues."""
+"""Handlers for the tests of queue inspection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers whose effects are files: one line for each run. Those that wait do so for a file, never for time."""
+"""Handlers for the tests of limits and pauses. Most record each run in a file; some block until a file exists."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.executor import Context, handler
 
 
 def leave_effect(folder: str, key: int) -> None:
-    """One line in the file of this key, written in one call: a second run is a second line."""
+    """Append one line to this key's file, in a single write."""
     descriptor = os.open(Path(folder) / str(key), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     os.write(descriptor, b"x\n")
     os.close(descriptor)
@@ -35,7 +35,7 @@ def elsewhere(folder: str, context: Context) -> None:
 
 @handler
 def told(gate: str, context: Context) -> str:
-    """Says how far it is and what it does, then waits for `gate` to appear."""
+    """Print, log and report progress, then wait until `gate` exists."""
     print("printed by", context.key)
     context.logger.warning("logged by %d", context.key)
     context.progress(3, 10, "reading")
@@ -46,7 +46,7 @@ def told(gate: str, context: Context) -> str:
 
 @handler(lane="io-short")
 def gated(folder: str, gate: str, context: Context) -> None:
-    """Its effect is there from its start; it ends when `gate` appears."""
+    """Record the effect, then wait until `gate` exists."""
     leave_effect(folder, context.key)
     while not Path(gate).exists():
         time.sleep(0.01)
@@ -65,7 +65,7 @@ def takes_long(s: float) -> None:
 
 @contextmanager
 def counted(folder: str) -> Iterator[None]:
-    """Leaves behind how many run at this moment, with this one. Who was killed counts for nothing."""
+    """Record how many tasks are running now, including this one. Killed processes are not counted."""
     own = Path(folder) / f"running-{os.getpid()}"
     own.touch()
     pids = [name.partition("-")[2] for name in os.listdir(folder) if name.startswith("running-")]
@@ -84,7 +84,7 @@ def together(folder: str) -> None:
 
 @handler(lane="io-short")
 def together_until(folder: str, gate: str) -> None:
-    """Ends when `gate` exists. Its lane has places for others meanwhile, also on a node with one worker."""
+    """Run until `gate` exists. Its lane has slots for other tasks meanwhile, even on a node with one worker."""
     with counted(folder):
         time.sleep(0.03)
         while not Path(gate).exists():

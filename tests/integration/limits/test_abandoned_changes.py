@@ -1,4 +1,4 @@
-"""A change whose caller has left is not made behind its back: the caller may have asked another node, and for the opposite since."""
+"""A change is dropped when its caller gives up, because the caller may since have reversed it through another node."""
 
 import grpc
 import pytest
@@ -22,7 +22,7 @@ def cluster(tmp_path, kafka, topic_prefix):
     started.down()
 
 
-def test_a_purge_that_was_given_up_without_a_majority_is_not_made_when_one_is_back(cluster):
+def test_a_purge_abandoned_without_a_quorum_is_not_applied_later(cluster):
     api = cluster.describe()["nodes"][0]["api"]
     with Client(api, timeout_s=WITHIN_S) as client, grpc.insecure_channel(api) as channel:
         cluster.kill("node2")
@@ -33,7 +33,7 @@ def test_a_purge_that_was_given_up_without_a_majority_is_not_made_when_one_is_ba
             return QuorateStub(channel).ChangeLimit.future(request, timeout=timeout_s)
 
         given_up, awaited = purge("handler:given-up", WITHIN_S), purge("handler:awaited", WITHIN_S)
-        assert purge("handler:expired", 0.5).exception() is not None  # it came behind them
+        assert purge("handler:expired", 0.5).exception() is not None  # it was queued behind the other two
         assert given_up.cancel()
 
         cluster.start_node("node2")

@@ -1,4 +1,4 @@
-"""What one node learns of a handler, all nodes route by: also after all of them were stopped. Real nodes, a real broker."""
+"""All nodes use a label that one node has learned, even after a full restart."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WITHIN_S = 20.0
 
 
 class Learning:
-    """Three nodes, a client of each, and what Kafka has stored."""
+    """Three nodes, and a client for each."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -52,7 +52,7 @@ class Learning:
         return [label for label in self.clients[through].labels() if (label.handler, label.kind) == ("naps", kind)]
 
     def learn_on_one(self) -> str:
-        """One long run after the other, wherever each runs, until the first node has learnt -> that node."""
+        """Run long tasks until some node has learned a label, and return that node."""
         first = next(iter(self.clients))
         for _ in range(7):  # of seven runs on three nodes three are on the same one
             self.run(first, LONG_S)
@@ -82,10 +82,10 @@ def learning(tmp_path: Path, kafka: str) -> Iterator[Learning]:
         made.stop()
 
 
-def test_a_label_learnt_on_one_node_routes_on_all_and_survives_a_restart_of_all(learning: Learning) -> None:
-    # Given a handler of which nobody knows anything: its tasks go where undeclared ones begin.
+def test_a_label_learned_on_one_node_applies_on_all_and_survives_a_full_restart(learning: Learning) -> None:
+    # Given an unlabeled handler, whose tasks go to the default lane
     assert learning.stored("cpu-long") == 0
-    # When one node has learnt that it is long.
+    # When one node has learned that it is long
     learner = learning.learn_on_one()
     [label] = [each for each in learning.labels(learner) if each.node == learner]
     assert (label.lane, label.routes) == ("cpu-long", True)
@@ -93,7 +93,7 @@ def test_a_label_learnt_on_one_node_routes_on_all_and_survives_a_restart_of_all(
     # Then every node stores its tasks in the lane for long ones, whether it ran any itself or not.
     for node in learning.clients:
         learning.until_routed(node, "cpu-long")
-    # But another kind of the same handler is not known by that.
+    # But the label does not apply to another kind of the same handler
     short = learning.stored("cpu-short")
     learning.run(learner, 0.01, kind="small")
     assert learning.stored("cpu-short") == short + 1

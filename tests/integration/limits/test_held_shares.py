@@ -1,4 +1,4 @@
-"""What a node holds of a total, while the ledger does not answer."""
+"""Tests a node's shares of a cluster-wide limit while the ledger is unavailable."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ pytestmark = pytest.mark.integration
 WITHIN_S = 30.0
 
 
-def test_what_is_held_is_known_again_when_the_ledger_answers_again(tmp_path: Path) -> None:
-    # Given a question that the ledger has refused, so that the node asks what holds
+def test_held_shares_are_known_again_when_the_quorum_returns(tmp_path: Path) -> None:
+    # Given a request that the ledger has refused, so that the node must query its shares
     one, two = free_addresses(2)
     stands, go_on = threading.Event(), threading.Event()
 
@@ -41,14 +41,14 @@ def test_what_is_held_is_known_again_when_the_ledger_answers_again(tmp_path: Pat
         too_long = "total:" + "x" * 10_000
         held.ask({too_long: 5}, {too_long: Asked(limit=1, hold=1, wanted=1)})
 
-        # When the other member of the group stands still meanwhile
+        # When the other member is stalled meanwhile
         follower.on_message = stand_still  # runs on its Raft thread
         leader.send(two if leader is first else one, b"stand still")
         assert stands.wait(WITHIN_S)
         assert not held.is_known()
         go_on.set()
 
-        # Then the node knows as soon as there is a majority again
+        # Then the node learns its shares as soon as the quorum is back
         deadline = time.monotonic() + WITHIN_S
         while not held.is_known():
             assert time.monotonic() < deadline

@@ -1,4 +1,4 @@
-"""The thread between the ledger's labels and an executor, on a real ledger of one node and a real executor; no broker."""
+"""Tests the thread that exchanges labels between the ledger and the executor, with a real ledger and no broker."""
 
 from __future__ import annotations
 
@@ -71,10 +71,10 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
     assert made.failures == []
 
 
-def test_what_the_ledger_says_routes_and_the_executor_queues_by_it(desk: Desk) -> None:
+def test_a_label_in_the_ledger_sets_the_lane_for_routing_and_execution(desk: Desk) -> None:
     # Given
     assert desk.labels.lane_for("naps", "") is Lane.CPU_SHORT
-    # When the ledger has a label, from a former life of this node.
+    # When the ledger has a label from an earlier run of this node
     desk.keys.command(learn(desk.address, [learnt(Lane.CPU_LONG)]))
     # Then
     until(lambda: desk.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
@@ -84,13 +84,13 @@ def test_what_the_ledger_says_routes_and_the_executor_queues_by_it(desk: Desk) -
     until(lambda: desk.executor.statistics().lanes[Lane.CPU_LONG].running == 1, f"it runs as long: {running}")
 
 
-def test_what_the_executor_learns_is_told_and_logged(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_learned_label_is_published_and_logged(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "quorate.cluster.node.code.labels")
-    # When three runs have overrun.
+    # When three runs have exceeded the cutoff for short tasks
     for seq in range(3):
         desk.offer(seq, 0.3)
         assert desk.outcomes.get(timeout=WITHIN_S).status is Status.DONE
-    # Then the ledger has it, and so has whoever routes.
+    # Then the label is in the ledger, and is used for routing
     mine = LabelKey("naps", "", desk.address)
     until(lambda: mine in desk.labels.table.rows, "the ledger has the label", WITHIN_S)
     label = desk.labels.table.rows[mine]
@@ -99,16 +99,16 @@ def test_what_the_executor_learns_is_told_and_logged(desk: Desk, caplog: pytest.
     assert "routing_label handler=naps kind= lane=cpu-long before=None" in caplog.text
 
 
-def test_a_node_that_is_no_member_loses_its_vote(desk: Desk) -> None:
+def test_labels_of_former_members_are_dropped(desk: Desk) -> None:
     # Given a label of this node, outvoted by one of a node that has left the group.
     desk.keys.command(learn(desk.address, [learnt(Lane.CPU_LONG)]))
     desk.keys.command(learn("192.0.2.9:7400", [learnt(Lane.IO_LONG, samples=100_000)]))
-    # Then the leader forgets what has left.
+    # Then the leader deletes the former member's label
     until(lambda: desk.nodes() == {desk.address}, "only members vote", WITHIN_S)
     until(lambda: desk.labels.lane_for("naps", "") is Lane.CPU_LONG, "the member's label routes", WITHIN_S)
 
 
-def test_without_a_majority_nothing_is_told_and_tasks_go_where_they_went(
+def test_without_a_quorum_no_label_is_published_and_routing_is_unchanged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG, "quorate.cluster.node.code.labels")
@@ -116,11 +116,11 @@ def test_without_a_majority_nothing_is_told_and_tasks_go_where_they_went(
     desk = Desk(tmp_path, peers=free_addresses(2))
     try:
         desk.start()
-        # When it learns something.
+        # When it learns a label
         for seq in range(3):
             desk.offer(seq, 0.3)
             desk.outcomes.get(timeout=WITHIN_S)
-        # Then it keeps that to itself, and goes on.
+        # Then the label stays local, and the node keeps running
         until(lambda: "labels_not_told" in caplog.text, "it could not tell", WITHIN_S)
         assert desk.nodes() == set()
         assert desk.labels.lane_for("naps", "") is Lane.CPU_SHORT

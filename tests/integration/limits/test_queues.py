@@ -294,7 +294,7 @@ def test_invalid_requests_are_refused(nodes: Nodes) -> None:
     assert all(one.error for one in nodes.client.run_now([2**62]))
 
 
-def test_the_example_does_what_it_says(nodes: Nodes) -> None:
+def test_the_queues_example_prints_the_expected_output(nodes: Nodes) -> None:
     nodes.pause("send_invoice")
     command = [sys.executable, str(PROJECT / "examples/queues.py"), nodes.apis[2]]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)

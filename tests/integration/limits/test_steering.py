@@ -1,4 +1,4 @@
-"""What operators do to a running cluster: pause, resume, purge, limits. On real nodes and a real broker; effects are counted."""
+"""Tests pausing, resuming, purging and limits on a running cluster of three real nodes."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WITHIN_S = 40.0
 
 
 def codes(client: Client, key: int) -> list[str]:
-    """Why it does not run, as programs read it."""
+    """Return the reason codes that `explain` gives for a task."""
     return [why.code for why in client.explain(key).whys]
 
 
@@ -61,7 +61,7 @@ def owned(log: Path) -> set[int]:
 
 
 class Steered:
-    """A cluster of three, a client of all, and the folder of effects."""
+    """A cluster of three nodes, a client for all of them, and the folder of effects."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -83,12 +83,12 @@ class Steered:
         return [handle.key for handle in handles]
 
     def runs(self, keys: Sequence[int]) -> list[int]:
-        """How often each of them ran."""
+        """Return how many times each task ran."""
         files = [self.effects / str(key) for key in keys]
         return [len(file.read_bytes().splitlines()) if file.exists() else 0 for file in files]
 
     def pause(self, subject: str) -> None:
-        """Returns when it governs every node."""
+        """Pause the subject, and wait until every node has applied the pause."""
         self.client.pause(subject)
         await_limit(self.apis.values(), subject)
 
@@ -144,7 +144,7 @@ def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_
     until(lambda: steered.waiting("parked") == 0, "none is parked any more")
 
 
-def test_what_was_submitted_before_the_pause_and_had_not_started_is_held_too(steered: Steered) -> None:
+def test_a_pause_also_holds_tasks_that_were_already_queued(steered: Steered) -> None:
     def is_running(api: str) -> bool:
         """Ask one node, which learns of the other nodes' tasks only periodically."""
         with Client(api) as one:
@@ -192,7 +192,7 @@ def test_a_node_that_is_killed_just_after_a_resume_loses_none(steered: Steered) 
     assert sum(runs) - len(keys) <= 1000, "more ran again than the killed node can have had in hand"
 
 
-def test_a_purge_cancels_what_was_submitted_before_it_and_nothing_after(steered: Steered) -> None:
+def test_a_purge_cancels_only_tasks_submitted_before_it(steered: Steered) -> None:
     # Given
     steered.pause("handler:held")
     old = steered.submit("held")
@@ -209,7 +209,7 @@ def test_a_purge_cancels_what_was_submitted_before_it_and_nothing_after(steered:
     assert steered.runs(old) == [0] * TASKS
 
 
-def test_a_purge_of_a_lane_cancels_what_waits_in_it(steered: Steered) -> None:
+def test_purging_a_lane_cancels_its_queued_tasks(steered: Steered) -> None:
     steered.pause("lane:io-short")
     waiting, other = steered.submit("elsewhere", 100), steered.submit("free", 50)
     steered.client.wait(other, WITHIN_S)
@@ -234,7 +234,7 @@ def test_a_paused_lane_waits_while_the_others_run(steered: Steered) -> None:
     assert steered.runs(waiting) == [1] * 100
 
 
-def test_a_change_is_shown_by_every_node_and_logged_by_every_node_with_who_made_it(steered: Steered) -> None:
+def test_every_node_shows_and_logs_a_change_with_its_author(steered: Steered) -> None:
     steered.client.set_limit("handler:held", 2, who="ann@desk")
     for api in steered.apis.values():
         with Client(api) as one:
@@ -261,7 +261,7 @@ def test_the_number_of_workers_is_changed_on_every_node(steered: Steered) -> Non
     until(lambda: slots() == [1, 1, 1], "one again")
 
 
-def test_a_handlers_own_limit_holds_on_every_node_and_its_lane_goes_on(steered: Steered, tmp_path: Path) -> None:
+def test_a_handler_limit_applies_per_node_and_does_not_block_its_lane(steered: Steered, tmp_path: Path) -> None:
     # Given
     gate = tmp_path / "gate"
     steered.until_settled()
@@ -286,7 +286,7 @@ def test_a_handlers_own_limit_holds_on_every_node_and_its_lane_goes_on(steered: 
     assert steered.runs(keys) == [1] * 400
 
 
-def test_limits_outlive_the_end_of_all_nodes(steered: Steered) -> None:
+def test_limits_survive_a_full_restart(steered: Steered) -> None:
     steered.client.set_limit("workers", 2, who="ann@desk")
     steered.client.pause("handler:held", who="bob@desk")
     await_limit(steered.apis.values(), "handler:held")
@@ -304,14 +304,14 @@ def test_limits_outlive_the_end_of_all_nodes(steered: Steered) -> None:
     assert steered.runs(keys) == [1] * 20
 
 
-def test_a_change_that_makes_no_sense_is_refused_in_a_sentence(steered: Steered) -> None:
+def test_an_invalid_change_is_refused_with_a_reason(steered: Steered) -> None:
     with pytest.raises(Refused, match="1 to 256"):
         steered.client.set_limit("workers", 1000)
     with pytest.raises(Refused, match="cpu-short"):
         steered.client.pause("lane:gpu")
 
 
-def test_any_node_tells_how_far_a_task_is_and_what_it_wrote(steered: Steered, tmp_path: Path) -> None:
+def test_any_node_reports_the_progress_and_output_of_a_task(steered: Steered, tmp_path: Path) -> None:
     gate = tmp_path / "gate"
     key = steered.client.submit("told", str(gate)).key
     for api in steered.apis.values():
@@ -337,7 +337,7 @@ def test_any_node_tells_how_far_a_task_is_and_what_it_wrote(steered: Steered, tm
     assert steered.client.status(key).progress is None
 
 
-def test_too_much_work_in_a_lane_is_refused_with_a_time_to_come_back(steered: Steered) -> None:
+def test_backpressure_refuses_submits_with_a_retry_after_time(steered: Steered) -> None:
     # Given: a mean of half a second is measured
     warm = submit_spread(steered.client, "takes_long", [(0.5,)] * 6)
     steered.client.wait([handle.key for handle in warm], WITHIN_S)
@@ -354,19 +354,19 @@ def test_too_much_work_in_a_lane_is_refused_with_a_time_to_come_back(steered: St
         return False
 
     until(is_full, "the lane is full")
-    # Then: one sentence, one class, and another lane is open
-    # The backlog is only just over the limit, so its next count can admit further tasks.
+    # Then a submit raises Exhausted, and other lanes still accept tasks. The backlog is only just over the limit, so
+    # its next count can admit further tasks.
     with pytest.raises(Exhausted, match="submit again in") as refused:
         until(lambda: not steered.client.submit("takes_long", 0.2).key, "a single submit raises")
     assert refused.value.retry_after_s >= 1
     steered.client.submit("elsewhere", str(steered.effects)).wait(WITHIN_S)
-    # When: the bound is raised, it goes on
+    # When the limit is raised, submits are accepted again
     steered.client.set_limit("max-backlog-s", 1000)
     until(lambda: steered.client.submit_tasks([new_task("takes_long", [0.0])])[0].error is None, "open again")
     steered.client.wait(accepted, WITHIN_S)
 
 
-def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_path: Path) -> None:
+def test_a_cluster_wide_concurrency_limit_holds_while_a_node_is_killed(steered: Steered, tmp_path: Path) -> None:
     # Given three nodes and a handler of which two may run in the whole cluster
     view = steered.client.set_limit("total:together", 2)
     assert ("total:together", 2) in [(one.subject, one.value) for one in view.numbers]
@@ -385,24 +385,24 @@ def test_a_total_holds_over_all_nodes_also_while_one_dies(steered: Steered, tmp_
     assert "total:together" not in [one.subject for one in steered.client.limits().numbers]
 
 
-def test_a_rate_holds_over_all_nodes(steered: Steered) -> None:
-    # Given 20 starts a second for three nodes, and work for longer than that
+def test_a_rate_limit_applies_across_all_nodes(steered: Steered) -> None:
+    # Given a limit of 20 starts per second for three nodes, and several seconds of work
     steered.client.set_limit("rate:free", 1200)
     await_limit(steered.apis.values(), "rate:free", 1200)
     began = time.time()
     keys = steered.submit("free", 120)
     steered.client.group(keys).wait(WITHIN_S)
-    # Then each second has its 20, and each node the one that it may start after a rest
+    # Then no second has more than 20 starts, plus a small burst per node
     starts = sorted((steered.effects / str(key)).stat().st_mtime for key in keys)
     assert starts[-1] - began > 120 / 20 - 1
     for second in range(int(starts[-1] - began)):
         assert sum(began + second <= at < began + second + 1 for at in starts) <= 20 + 2 * 3
-    steered.client.set_limit("rate:free", 60_000)  # a newer ledger command, which all three nodes must report to know
+    steered.client.set_limit("rate:free", 60_000)  # uses a newer ledger command, which all nodes must support
     assert ("rate:free", 60_000) in [(one.subject, one.value) for one in steered.client.limits().numbers]
     steered.client.clear_limit("rate:free")
 
 
-def test_the_command_line_shows_who_reaches_whom(steered: Steered) -> None:
+def test_nodes_latency_shows_every_link(steered: Steered) -> None:
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "nodes", "--latency"]
     one = {**os.environ, "QUORATE_API": steered.apis["node1"]}
 
@@ -418,8 +418,8 @@ def test_the_command_line_shows_who_reaches_whom(steered: Steered) -> None:
     assert [line.split()[1] for line in run().splitlines() if "│ node" in line] == ["node1", "node2", "node3"]
 
 
-def test_a_tenants_flood_does_not_delay_another_ones_ten(steered: Steered) -> None:
-    steered.client.submit_many("fetch", range_of(50)).wait(WITHIN_S)  # the nodes learn what one costs
+def test_a_flood_from_one_tenant_does_not_delay_another_tenant(steered: Steered) -> None:
+    steered.client.submit_many("fetch", range_of(50)).wait(WITHIN_S)  # lets the nodes measure the handler's cost
     flood = steered.client.submit_many("fetch", range_of(4_000), tenant="acme")
     steered.client.submit_many("fetch", range_of(10), tenant="zoe").wait(WITHIN_S)
     assert flood.progress().done < 3_000
@@ -430,7 +430,7 @@ def range_of(count: int) -> list[tuple[int]]:
     return [(number,) for number in range(count)]
 
 
-def test_a_task_behind_one_that_turned_out_long_is_told_which(steered: Steered, tmp_path: Path) -> None:
+def test_explain_names_the_long_task_that_blocks_a_queue(steered: Steered, tmp_path: Path) -> None:
     """No run has ended, so only the node that runs one knows its lane."""
     gate = tmp_path / "gate"
     keys = [handle.key for handle in submit_spread(steered.client, "turns_out_long", [(str(gate),)] * 30)]

@@ -1,4 +1,4 @@
-"""One task at a time for each customer, on three real nodes, one of which is killed meanwhile."""
+"""A per-tenant concurrency limit of one holds on three real nodes, even while one of them is killed."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
 HANDLERS = ("tests.integration.limits.steered_handlers",)
 TENANTS = 5
-TASKS = 25  # of each
-FLOOD = 300  # of one more
+TASKS = 25  # per tenant
+FLOOD = 300  # for one more tenant
 WITHIN_S = 120.0
 
 
@@ -29,7 +29,7 @@ def cluster(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[LocalClus
     started.down()
 
 
-def test_one_at_a_time_for_each_tenant_also_while_a_node_is_killed(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_tenant_limit_holds_while_a_node_is_killed(cluster: LocalCluster, tmp_path: Path) -> None:
     nodes = cluster.describe()["nodes"]
     with Client(",".join(node["api"] for node in nodes)) as client:
         # Given
@@ -39,7 +39,7 @@ def test_one_at_a_time_for_each_tenant_also_while_a_node_is_killed(cluster: Loca
         flooded, gate = tmp_path / "flooded", tmp_path / "gate"
         for folder in (*folders, flooded):
             folder.mkdir()
-        # When: one of them submits much that cannot end yet, and then the others
+        # When one tenant submits many blocked tasks, and then the other tenants submit theirs
         flood = submit_spread(client, "together_until", [(str(flooded), str(gate))] * FLOOD, tenant="flooded")
         tasks = [
             handle
