@@ -1,4 +1,4 @@
-"""What Java has read of Kafka once, it reads from one file the next time."""
+"""Tests the Java class data sharing archive that speeds up the start of the development broker."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 pytestmark = pytest.mark.integration
 
 
-def test_a_file_that_java_wrote_is_read_by_the_next(kafka_parts: None, tmp_path: Path) -> None:
+def test_an_archive_written_by_one_jvm_is_used_by_the_next(kafka_parts: None, tmp_path: Path) -> None:
     java, jars = find_java(), tmp_path / "kafka"
     jars.symlink_to(kafka_jars())
 
@@ -29,7 +29,7 @@ def test_a_file_that_java_wrote_is_read_by_the_next(kafka_parts: None, tmp_path:
     assert sorted(file.suffix for file in tmp_path.iterdir()) == ["", ".jsa"]
 
 
-def test_a_file_that_may_be_cut_short_is_not_kept(tmp_path: Path) -> None:
+def test_a_possibly_truncated_archive_is_discarded(tmp_path: Path) -> None:
     java, jars = find_java(), tmp_path / "kafka"
 
     def killed() -> None:

@@ -1,4 +1,4 @@
-"""The demo keeps its word: a killed leader costs no task."""
+"""`quorate demo` kills the leader and loses no task."""
 
 from __future__ import annotations
 

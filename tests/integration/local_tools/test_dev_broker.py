@@ -1,4 +1,4 @@
-"""The development broker: it serves, can be found again, survives a kill, and says why it cannot start."""
+"""The development broker can be started, reattached to and restarted after a kill, and reports why it cannot start."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _accepts(bootstrap: str) -> bool:
     return True
 
 
-def test_it_is_found_again_and_serves_the_same_port_after_a_kill(broker: DevBroker, tmp_path: Path) -> None:
+def test_broker_can_be_reattached_and_restarts_on_the_same_port(broker: DevBroker, tmp_path: Path) -> None:
     # Given a broker that serves
     first_pid, bootstrap = broker.pid, broker.bootstrap
     assert _accepts(bootstrap)

@@ -1,4 +1,4 @@
-"""The wheel, installed beside the oldest and the newest libraries that it allows, runs a task."""
+"""The installed wheel runs a task with the oldest and the newest dependency versions that it allows."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ HANDLERS = "from quorate import handler\n\n@handler\ndef add(a: int, b: int) -> 
 
 
 def python_of(version: str) -> str:
-    """The interpreter of this version, in PATH or among those of pyenv."""
+    """Return the interpreter for this version, from pyenv or the PATH."""
     if version == "own":
         return sys.executable
     found = sorted((Path.home() / ".pyenv" / "versions").glob(f"{version}.*/bin/python"))
@@ -45,7 +45,7 @@ def run(*words: object, folder: Path) -> str:
         pytest.param("3.14", "highest", marks=slow),
     ],
 )
-def test_a_task_runs_beside_the_versions_that_the_metadata_allows(
+def test_a_task_runs_with_the_allowed_dependency_versions(
     python: str, versions: str, kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     # Given
@@ -55,7 +55,7 @@ def test_a_task_runs_beside_the_versions_that_the_metadata_allows(
     (tmp_path / "needed.txt").write_text("\n".join(needed))
     run("env/bin/pip", "install", "uv", folder=tmp_path)
     install = ("env/bin/uv", "pip", "install", "--python", "env/bin/python")
-    wheels = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # which comes as source alone
+    wheels = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # pysyncobj has no wheel
     run(*install, "--resolution", versions, *wheels, "-r", "needed.txt", folder=tmp_path)
     run(*install, "--no-deps", *(tmp_path / "built").glob("*.whl"), folder=tmp_path)
     # When

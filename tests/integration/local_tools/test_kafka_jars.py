@@ -15,12 +15,12 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture
 def busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A cache into which somebody else is fetching."""
+    """Return an empty cache directory, whose download lock the test then holds."""
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
     return tmp_path
 
 
-def test_the_second_one_waits_says_so_and_takes_what_came(busy: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_second_download_waits_and_reuses_the_first(busy: Path, caplog: pytest.LogCaptureFixture) -> None:
     with open(busy / "fetch.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
 
@@ -35,7 +35,7 @@ def test_the_second_one_waits_says_so_and_takes_what_came(busy: Path, caplog: py
     assert "another process is downloading Kafka; waiting for it to finish" in caplog.text
 
 
-def test_it_does_not_wait_for_ever(busy: Path) -> None:
+def test_waiting_for_another_download_times_out(busy: Path) -> None:
     with open(busy / "fetch.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(BrokerError, match="Another process has been downloading Kafka"):

@@ -1,4 +1,4 @@
-"""`quorate up` and everything that a user does next, on real processes and a real broker."""
+"""Tests `quorate up` and the commands that a user runs next, with real processes and a real broker."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ def quorate(folder: Path, *arguments: str, code: int = 0) -> Any:
     return json.loads(ended.stdout) if ended.stdout.strip() else ended.stderr
 
 
-def test_who_interrupts_up_hears_what_runs_on_and_how_to_end_it(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
+def test_an_interrupted_up_explains_how_to_stop_the_remaining_nodes(
+    tmp_path: Path, kafka: str, topic_prefix: str
+) -> None:
     folder = tmp_path / "cluster"
     options = ["--dir", str(folder), "--nodes", "1", "--kafka", kafka, "--prefix", topic_prefix]
     up = subprocess.Popen(
