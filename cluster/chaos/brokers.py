@@ -17,30 +17,30 @@ import psutil
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.process_ends import send
 
-OF_SEVERAL = {
+MULTI_BROKER_PROPERTIES = {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
     # Otherwise Kafka moves leadership back every five minutes. That also loses records written with acks=1, at times
     # that the checkers do not know.
     "auto.leader.rebalance.enable": "false",
 }
-TAIL_S = 0.5  # shorter than the controller's timeout for a broker
+UNREPLICATED_S = 0.5  # shorter than the controller's timeout for a broker
 
 
 class Brokers:
-    """The brokers of a run. Each has one listener per name in `ways`, advertised at the host `dialled_at`."""
+    """The brokers of a run. Each has one listener per name in `listener_names`, advertised at the host `advertised_host`."""
 
-    def __init__(self, folder: Path, count: int, ways: Sequence[str], dialled_at: str) -> None:
-        listeners = dict.fromkeys(ways, "PLAINTEXT")
-        properties = OF_SEVERAL if count > 1 else {}
+    def __init__(self, folder: Path, count: int, listener_names: Sequence[str], advertised_host: str) -> None:
+        listeners = dict.fromkeys(listener_names, "PLAINTEXT")
+        properties = MULTI_BROKER_PROPERTIES if count > 1 else {}
         self._first = DevBroker(
-            folder / "broker", listeners=listeners, listeners_dialled_at=dialled_at, properties=properties
+            folder / "broker", listeners=listeners, listeners_dialled_at=advertised_host, properties=properties
         )
         self._others = [
             DevBroker(
                 folder / f"broker{number}",
                 listeners=listeners,
-                listeners_dialled_at=dialled_at,
+                listeners_dialled_at=advertised_host,
                 properties=properties,
                 joins=self._first,
             )
@@ -51,8 +51,8 @@ class Brokers:
     def bootstrap(self) -> str:
         return ",".join(broker.bootstrap for broker in self._all)
 
-    def addresses_of(self, way: str) -> list[str]:
-        return [broker.address_of(way) for broker in self._all]
+    def addresses_of(self, listener: str) -> list[str]:
+        return [broker.address_of(listener) for broker in self._all]
 
     def start(self) -> None:
         """Start the brokers that are not running. Raises `BrokerError`."""
@@ -66,20 +66,20 @@ class Brokers:
     def kill_first(self) -> None:
         self._first.kill()
 
-    def signal_first(self, number: signal.Signals) -> None:
-        _signal(self._first, number)
+    def signal_first(self, signum: signal.Signals) -> None:
+        _signal(self._first, signum)
 
-    def kill_with_tail(self) -> None:
+    def kill_with_unreplicated_records(self) -> None:
         """Kill a broker other than the controller, pausing the rest so that its last records are not replicated."""
-        dying = random.choice(self._others)
-        still = [broker for broker in self._all if broker is not dying]
+        victim = random.choice(self._others)
+        paused = [broker for broker in self._all if broker is not victim]
         try:
-            for broker in still:
+            for broker in paused:
                 _signal(broker, signal.SIGSTOP)
-            time.sleep(TAIL_S)
-            dying.kill()
+            time.sleep(UNREPLICATED_S)
+            victim.kill()
         finally:
-            for broker in still:
+            for broker in paused:
                 _signal(broker, signal.SIGCONT)
 
     @property
@@ -87,7 +87,7 @@ class Brokers:
         return [self._first, *self._others]
 
 
-def _signal(broker: DevBroker, number: signal.Signals) -> None:
+def _signal(broker: DevBroker, signum: signal.Signals) -> None:
     pid = broker.pid
     if pid is not None:
-        send(psutil.Process(pid), number)
+        send(psutil.Process(pid), signum)

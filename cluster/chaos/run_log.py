@@ -9,26 +9,38 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.chaos.checking.judges import recoveries, title_of
-from quorate.cluster.chaos.verdict import Verdict
+from quorate.cluster.chaos.checking.invariants import title_of
+from quorate.cluster.chaos.checking.measurements import recovery_times
+from quorate.cluster.chaos.result import RunResult
 from quorate.cluster.values.errors import SettingsError
 
-LOGGED = ("kept", "seed", "minutes", "nodes", "brokers", "acks", "maintenance", "submits", "tasks", "offset_samples")
+LOGGED_FIELDS = (
+    "kept",
+    "seed",
+    "minutes",
+    "nodes",
+    "brokers",
+    "acks",
+    "maintenance",
+    "submits",
+    "tasks",
+    "offset_samples",
+)
 
 Run = dict[str, Any]
 
 
-def run_of(verdict: Verdict) -> Run:
-    """Return the log entry of a run. `recoveries_s` groups the result of `judges.recoveries` by kind of fault."""
-    history = verdict.history
+def run_of(result: RunResult) -> Run:
+    """Return the log entry of a run. `recoveries_s` groups the result of `recovery_times` by kind of fault."""
+    history = result.history
     by_kind: dict[str, list[float]] = defaultdict(list)
-    for fault, wait_s in zip(history.faults, recoveries(history), strict=True):
+    for fault, wait_s in zip(history.faults, recovery_times(history), strict=True):
         by_kind[fault.kind].append(round(wait_s, 3))
-    words = verdict.as_json()
+    report = result.as_json()
     return {
         "began": datetime.fromtimestamp(history.started_s, UTC).isoformat(timespec="seconds"),
-        **{name: words[name] for name in LOGGED},
-        "broken": {promise: len(found) for promise, found in words["broken"].items()},
+        **{name: report[name] for name in LOGGED_FIELDS},
+        "broken": {invariant: len(found) for invariant, found in report["broken"].items()},
         "recoveries_s": by_kind,
     }
 
@@ -41,9 +53,9 @@ def require_writable(file: Path) -> None:
         raise SettingsError(f"--log {file} cannot be written: {error.strerror}") from None
 
 
-def add_run(file: Path, verdict: Verdict) -> None:
+def add_run(file: Path, result: RunResult) -> None:
     with file.open("a", encoding="utf-8") as log:
-        log.write(json.dumps(run_of(verdict)) + "\n")
+        log.write(json.dumps(run_of(result)) + "\n")
 
 
 def read_runs(file: Path) -> list[Run]:
@@ -73,8 +85,8 @@ def summary_of(runs: Sequence[Run]) -> str:
     tasks = sum(sum(run["tasks"].values()) for run in runs)
     maintained = sum((Counter(run.get("maintenance", {})) for run in runs), Counter[str]())
     lines = [
-        f"{len(runs)} runs, {hours:.1f} hours of faults, {tasks:,} tasks. {_broken(runs)}",
-        *(f"Maintenance during {count} of the faults: {what}." for what, count in sorted(maintained.items())),
+        f"{len(runs)} runs, {hours:.1f} hours of faults, {tasks:,} tasks. {_violation_summary(runs)}",
+        *(f"Maintenance during {count} of the faults: {action}." for action, count in sorted(maintained.items())),
         "",
         "| Fault | Count | Recovery p50 | Recovery p99 | Recovery maximum |",
         "|---|---|---|---|---|",
@@ -84,12 +96,12 @@ def summary_of(runs: Sequence[Run]) -> str:
     return "\n".join(lines)
 
 
-def _broken(runs: Sequence[Run]) -> str:
-    broken = Counter(promise for run in runs for promise in run["broken"])
+def _violation_summary(runs: Sequence[Run]) -> str:
+    broken = Counter(invariant for run in runs for invariant in run["broken"])
     if not broken:
         return "All invariants held."
     seeds = ", ".join(str(run["seed"]) for run in runs if run["broken"])
-    found = "; ".join(f"{title_of(promise)} ({count} of {len(runs)} runs)" for promise, count in broken.items())
+    found = "; ".join(f"{title_of(invariant)} ({count} of {len(runs)} runs)" for invariant, count in broken.items())
     return f"Violated invariants: {found}. Seeds of the failed runs: {seeds}."
 
 

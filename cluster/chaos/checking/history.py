@@ -15,8 +15,8 @@ from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
 
-class Work(enum.Enum):
-    """The kinds of tasks of a run."""
+class TaskType(enum.Enum):
+    """The types of tasks in the workload. Each one tests a guarantee or feature."""
 
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
@@ -28,18 +28,18 @@ class Work(enum.Enum):
     LIMITED = "limited"  # under a cluster-wide concurrency limit
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the other nodes lend these tasks
-    SEQUENCED = "sequenced"  # with one of a few order keys
-    ORDERED = "ordered"  # submitted through the outbox, in a database transaction
+    ORDER_KEY = "sequenced"  # with one of a few order keys
+    OUTBOX = "ordered"  # submitted through the outbox, in a database transaction
     SCHEDULED = "scheduled"  # created by a schedule, one per firing
-    YOURS = "yours"  # the user's own handler
+    USER_HANDLER = "yours"  # the user's own handler
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Accepted:
-    """An acknowledged submit. `asked_s` is the time just before its first attempt."""
+class AcceptedSubmit:
+    """An acknowledged submit. `number` is its sequence number, and `asked_s` the time just before its first attempt."""
 
     number: int
-    work: Work
+    work: TaskType
     key: int
     asked_s: float
     accepted_s: float
@@ -57,7 +57,7 @@ class Effect:
     """
 
     number: int
-    work: Work
+    work: TaskType
     key: int
     at_s: float
     began_s: float = 0.0
@@ -76,10 +76,12 @@ class Transfer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Struck:
+class InjectedFault:
     """A fault that was injected.
 
     Attributes:
+        kind: The name of the fault.
+        names: The affected nodes.
         trouble: What went wrong while injecting or ending the fault.
         clock_off_s: The maximum clock error that the fault caused.
         may_lose: Whether it may lose acknowledged tasks, as a broker failover does with `--acks 1`.
@@ -113,13 +115,13 @@ class History:
         balances: The final balance of each account. All started with `opening_cents`.
         states: The final state of each accepted key, as the cluster reported it.
         missing_nodes: The nodes that were not ready in time, with the reasons.
-        takes_tasks: Whether the last submit was answered in time.
+        accepts_submits: Whether the last submit was answered in time.
         refused: The error message, if a valid submit was refused.
-        bound_s: The time allowed for recovery after the last fault.
+        recovery_timeout_s: The time allowed for recovery after the last fault.
         explained: The cluster's explanations for some unfinished tasks.
         started_s: When fault injection could start.
         witnessed: The effect count of the user's handler by submit number, or None without `--witness`.
-        own_guarantee: The guarantee of the user's handler.
+        user_guarantee: The guarantee of the user's handler.
         fired: The schedule's number of firings according to the cluster, or None if it could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
         committed, rolled_back: Order numbers, by the outcome of their transaction.
@@ -130,21 +132,21 @@ class History:
         released_s: When the rate limit of the backlog was cleared.
     """
 
-    accepted: Sequence[Accepted]
+    accepted: Sequence[AcceptedSubmit]
     effects: Sequence[Effect]
     transfers: Sequence[Transfer] = ()
     balances: Mapping[int, int] = field(default_factory=dict)
     opening_cents: int = 0
     states: Mapping[int, TaskState] = field(default_factory=dict)
     missing_nodes: Sequence[str] = ()
-    takes_tasks: bool = True
+    accepts_submits: bool = True
     refused: str = ""
-    faults: Sequence[Struck] = ()
-    bound_s: float = 60.0
+    faults: Sequence[InjectedFault] = ()
+    recovery_timeout_s: float = 60.0
     explained: Mapping[int, str] = field(default_factory=dict)
     started_s: float = 0.0
     witnessed: Mapping[int, int] | None = None
-    own_guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
+    user_guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
     fired: int | None = 0
     cancelled: Set[int] = frozenset()
     committed: Set[int] = frozenset()

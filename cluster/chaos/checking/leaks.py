@@ -9,33 +9,35 @@ from pathlib import Path
 
 import psutil
 
-from quorate.cluster.chaos.injection.machines import FILE
+from quorate.cluster.chaos.injection.machines import STATE_FILE_VARIABLE
 
 # Two to three times what a node uses after working for a while.
 DESCRIPTORS_MAX = 1_000
 THREADS_MAX = 400
 CHILDREN_MAX = 100  # up to 64 of them may be waiting for other processes
 MEMORY_MAX = 1 << 30
-END_S = 5.0  # time for workers to exit after their node
+EXIT_TIMEOUT_S = 5.0  # time for workers to exit after their node
 
 
-def grown(nodes: Mapping[str, psutil.Process]) -> list[str]:
-    said: list[str] = []
+def excessive_resource_use(nodes: Mapping[str, psutil.Process]) -> list[str]:
+    problems: list[str] = []
     for name, process in nodes.items():
         with suppress(psutil.NoSuchProcess):
-            held = {
+            usage = {
                 "open files and connections": (process.num_fds(), DESCRIPTORS_MAX),
                 "threads": (process.num_threads(), THREADS_MAX),
                 "child processes": (len(process.children(recursive=True)), CHILDREN_MAX),
                 "bytes of memory": (process.memory_info().rss, MEMORY_MAX),
             }
-            said += [f"{name} has {count:,} {what}" for what, (count, most) in held.items() if count > most]
-    return said
+            problems += [
+                f"{name} has {count:,} {resource}" for resource, (count, limit) in usage.items() if count > limit
+            ]
+    return problems
 
 
-def left_behind(folder: Path) -> list[str]:
-    """Describe the processes of this run's nodes that are still running after `END_S`."""
-    deadline = time.monotonic() + END_S
+def leftover_processes(folder: Path) -> list[str]:
+    """Describe the processes of this run's nodes that are still running after `EXIT_TIMEOUT_S`."""
+    deadline = time.monotonic() + EXIT_TIMEOUT_S
     while (found := _started_in(folder)) and time.monotonic() < deadline:
         time.sleep(0.1)
     return [f"process {process.pid} was still running after the cluster stopped" for process in found]
@@ -45,6 +47,9 @@ def _started_in(folder: Path) -> list[psutil.Process]:
     found: list[psutil.Process] = []
     for process in psutil.process_iter():
         with suppress(psutil.Error):
-            if process.environ().get(FILE, "").startswith(f"{folder}/") and process.status() != psutil.STATUS_ZOMBIE:
+            if (
+                process.environ().get(STATE_FILE_VARIABLE, "").startswith(f"{folder}/")
+                and process.status() != psutil.STATUS_ZOMBIE
+            ):
                 found.append(process)
     return found

@@ -11,8 +11,8 @@ from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.watched_thread import WatchedThread
 
 SAMPLE_EVERY_S = 4.0  # slow tasks run for at least ten seconds, so each is sampled twice
-ANSWER_S = 3.0
-STOP_S = 10 * ANSWER_S  # a sample needs several requests
+REQUEST_TIMEOUT_S = 3.0
+STOP_TIMEOUT_S = 10 * REQUEST_TIMEOUT_S  # a sample needs several requests
 
 
 class OffsetWatch:
@@ -27,7 +27,7 @@ class OffsetWatch:
 
     def stop(self) -> None:
         """Stop sampling. Raises `Unavailable` if the thread failed, as the samples then cover only part of the run."""
-        self._thread.stop(STOP_S)
+        self._thread.stop(STOP_TIMEOUT_S)
         if self._errors:
             raise Unavailable(f"the committed offsets could not be read: {self._errors[0]!r}") from self._errors[0]
 
@@ -35,5 +35,5 @@ class OffsetWatch:
         while not self._thread.stopping.wait(SAMPLE_EVERY_S):
             began_s = time.time()
             with suppress(Unavailable):  # brokers have faults too
-                keys = uncommitted_keys(self._kafka, self._prefix, ANSWER_S)
+                keys = uncommitted_keys(self._kafka, self._prefix, REQUEST_TIMEOUT_S)
                 self.samples.append(OffsetSample(began_s=began_s, ended_s=time.time(), open_keys=keys))

@@ -18,42 +18,44 @@ from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 
-from quorate.cluster.chaos.load.bank import SCHEMES, connect, shown
+from quorate.cluster.chaos.load.bank import SCHEMES, connect, without_password
 from quorate.cluster.values.errors import SettingsError, Unavailable
 
-ANSWER_S = 30.0
+HTTP_TIMEOUT_S = 30.0
 SQLITE = "sqlite://"
 _COLUMN = re.compile(r"(?P<table>\w+(\.\w+)?)\.(?P<column>\w+)")
 
 
 class Witness:
-    """Counts effects at `place`. Create it before the run. Raises `SettingsError` if `place` cannot be read."""
+    """Counts effects at `location`. Create it before the run. Raises `SettingsError` if `location` cannot be read."""
 
-    def __init__(self, place: str) -> None:
-        self._place = place
+    def __init__(self, location: str) -> None:
+        self._location = location
         try:
-            self._before = _read(place)
+            self._before = _read(location)
         except Unavailable as error:
             raise SettingsError(str(error)) from None
 
     def effects(self) -> Counter[int]:
         """Return the number of new effects by submit number. Raises `Unavailable`."""
-        return _read(self._place) - self._before
+        return _read(self._location) - self._before
 
 
-def _read(place: str) -> Counter[int]:
+def _read(location: str) -> Counter[int]:
     try:
-        if place.startswith((*SCHEMES, SQLITE)):
-            return Counter(_column(place))
-        if place.startswith(("http://", "https://")):
-            with urllib.request.urlopen(place, timeout=ANSWER_S) as answer:
-                return Counter(_numbers(answer.read().decode().splitlines()))
-        file = Path(place)
+        if location.startswith((*SCHEMES, SQLITE)):
+            return Counter(_column(location))
+        if location.startswith(("http://", "https://")):
+            with urllib.request.urlopen(location, timeout=HTTP_TIMEOUT_S) as response:
+                return Counter(_numbers(response.read().decode().splitlines()))
+        file = Path(location)
         return Counter(_numbers(file.read_text(encoding="utf-8").splitlines())) if file.exists() else Counter()
     except SettingsError:
         raise
     except Exception as error:  # from the file, the service or the database driver
-        raise Unavailable(f"--witness {shown(place)} cannot be read: {' '.join(str(error).split())}") from None
+        raise Unavailable(
+            f"--witness {without_password(location)} cannot be read: {' '.join(str(error).split())}"
+        ) from None
 
 
 def _numbers(lines: Iterable[str]) -> Iterable[int]:
@@ -63,12 +65,12 @@ def _numbers(lines: Iterable[str]) -> Iterable[int]:
         yield int(line)
 
 
-def _column(place: str) -> list[int]:
-    url, _, name = place.partition("#")
-    named = _COLUMN.fullmatch(name)
-    if named is None:
-        raise SettingsError(f"--witness {shown(place)} names no column: end it with #TABLE.COLUMN")
+def _column(location: str) -> list[int]:
+    url, _, name = location.partition("#")
+    column_match = _COLUMN.fullmatch(name)
+    if column_match is None:
+        raise SettingsError(f"--witness {without_password(location)} names no column: end it with #TABLE.COLUMN")
     address = f"{Path(url.removeprefix(SQLITE)).as_uri()}?mode=ro" if url.startswith(SQLITE) else url
     with closing(connect(address)) as connection:
-        rows = connection.execute(f"SELECT {named['column']} FROM {named['table']}").fetchall()
+        rows = connection.execute(f"SELECT {column_match['column']} FROM {column_match['table']}").fetchall()
     return [int(number) for (number,) in rows]

@@ -1,15 +1,18 @@
-"""Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow (shell)."""
+"""Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow (shell).
+
+Each class implements `Fault` from `faults.py`. `Kind` in `plan.py` explains the fields that all faults have.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.chaos.injection.faults import AT_ONCE, DOWN_S, NO_RESTARTS, PAUSED_S, NothingToStrike
+from quorate.cluster.chaos.injection.faults import DOWN_S, INSTANT, NO_RESTARTS, PAUSED_S, TargetUnavailable
 from quorate.cluster.chaos.injection.plan import Maintenance, Target
-from quorate.cluster.chaos.site import Site
+from quorate.cluster.chaos.sandbox import Sandbox
 
-ALL_VOTES_NEEDED = ()  # no maintenance: with one member removed, the lost ledgers might not be a minority
+NO_MAINTENANCE = ()  # with one member removed, the lost ledgers might not be a minority
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,18 +22,18 @@ class FailDisk:
     name: str
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
-    heals_s: float = 3.0
-    admits: tuple[Maintenance, ...] = NO_RESTARTS
+    recovery_s: float = 3.0
+    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
-    def begin(self, site: Site, names: Sequence[str]) -> None:
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
-            site.fail_disk(name)
+            sandbox.fail_disk(name)
 
-    def end(self, site: Site, names: Sequence[str]) -> None:
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         try:
-            site.await_ends(names)
+            sandbox.await_exits(names)
         finally:
-            site.start(names)
+            sandbox.start(names)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,20 +48,20 @@ class RefuseWrites:
     flush_errno: int = 0
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
-    heals_s: float = 3.0
-    admits: tuple[Maintenance, ...] = NO_RESTARTS
+    recovery_s: float = 3.0
+    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
-    def begin(self, site: Site, names: Sequence[str]) -> None:
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
-            site.machines.set_disk(name, write_errno=self.write_errno, flush_errno=self.flush_errno)
+            sandbox.machines.set_disk(name, write_errno=self.write_errno, flush_errno=self.flush_errno)
 
-    def end(self, site: Site, names: Sequence[str]) -> None:
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         try:
-            site.await_ends(names)
+            sandbox.await_exits(names)
         finally:
             for name in names:
-                site.machines.set_disk(name)
-            site.start(names)
+                sandbox.machines.set_disk(name)
+            sandbox.start(names)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,43 +74,43 @@ class WipeDisk:
     name: str
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
-    heals_s: float = 5.0
-    admits: tuple[Maintenance, ...] = ALL_VOTES_NEEDED
+    recovery_s: float = 5.0
+    allowed_maintenance: tuple[Maintenance, ...] = NO_MAINTENANCE
 
-    def begin(self, site: Site, names: Sequence[str]) -> None:
-        _require_minority(site, names)
-        site.kill(names)
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        _require_minority(sandbox, names)
+        sandbox.kill(names)
         for name in names:
-            site.remove_ledger(name)
+            sandbox.remove_ledger(name)
 
-    def end(self, site: Site, names: Sequence[str]) -> None:
-        site.start(names)
-        site.await_ledgers(names)
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        sandbox.start(names)
+        sandbox.await_ledgers(names)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RotDisk:
+class CorruptDisk:
     """Kills a node and flips one bit of its journal. A node that reports the damage is restarted without its ledger."""
 
     name: str
     target: Target = Target.NODE
-    lasts_s: tuple[float, float] = AT_ONCE
-    heals_s: float = 5.0
-    admits: tuple[Maintenance, ...] = ALL_VOTES_NEEDED
+    lasts_s: tuple[float, float] = INSTANT
+    recovery_s: float = 5.0
+    allowed_maintenance: tuple[Maintenance, ...] = NO_MAINTENANCE
 
-    def begin(self, site: Site, names: Sequence[str]) -> None:
-        _require_minority(site, names)
-        site.kill(names)
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        _require_minority(sandbox, names)
+        sandbox.kill(names)
         for name in names:
-            site.flip_bit(name)
+            sandbox.flip_bit(name)
 
-    def end(self, site: Site, names: Sequence[str]) -> None:
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
-            site.start_damaged(name)
+            sandbox.start_damaged(name)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SpoilDisk:
+class DegradeDisk:
     """Makes a node's ledger disk temporarily full or slow. The node must recover without a restart."""
 
     name: str
@@ -115,18 +118,20 @@ class SpoilDisk:
     flush_s: float = 0.0
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S
-    heals_s: float = 1.0
-    admits: tuple[Maintenance, ...] = NO_RESTARTS
+    recovery_s: float = 1.0
+    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
-    def begin(self, site: Site, names: Sequence[str]) -> None:
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
-            site.machines.set_disk(name, is_full=self.is_full, flush_s=self.flush_s)
+            sandbox.machines.set_disk(name, is_full=self.is_full, flush_s=self.flush_s)
 
-    def end(self, site: Site, names: Sequence[str]) -> None:
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
-            site.machines.set_disk(name)
+            sandbox.machines.set_disk(name)
 
 
-def _require_minority(site: Site, names: Sequence[str]) -> None:
-    if 2 * len(names) >= len(site.names):
-        raise NothingToStrike("this fault would destroy the ledger; only a minority of the nodes may lose their disks")
+def _require_minority(sandbox: Sandbox, names: Sequence[str]) -> None:
+    if 2 * len(names) >= len(sandbox.names):
+        raise TargetUnavailable(
+            "this fault would destroy the ledger; only a minority of the nodes may lose their disks"
+        )

@@ -25,24 +25,24 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-FILE = "QUORATE_CHAOS_MACHINE"  # environment variable with the path of a node's shared file
+STATE_FILE_VARIABLE = "QUORATE_CHAOS_MACHINE"  # environment variable with the path of a node's shared file
 HOOK = "sitecustomize"
-_BELIEFS = struct.Struct("ddddii")
+_STATE_FORMAT = struct.Struct("ddddii")
 
 
-class Beliefs(NamedTuple):
+class MachineState(NamedTuple):
     """The simulated state of a node's clock and disk.
 
     Attributes:
-        ahead_s, gains: The clock is ahead by `ahead_s + gains * time.monotonic()`.
-        full: The monotonic time at which the disk became full, or 0 if it is not full.
+        ahead_s, drift: The clock is ahead by `ahead_s + drift * time.monotonic()`.
+        full_since_s: The monotonic time at which the disk became full, or 0 if it is not full.
         flush_s: Extra time per flush.
         write_errno, flush_errno: The error with which writes or flushes fail, or 0.
     """
 
     ahead_s: float = 0.0
-    gains: float = 0.0
-    full: float = 0.0
+    drift: float = 0.0
+    full_since_s: float = 0.0
     flush_s: float = 0.0
     write_errno: int = 0
     flush_errno: int = 0
@@ -55,29 +55,29 @@ class Machines:
         self._folder = folder
         folder.mkdir(parents=True)
         shutil.copy(__file__, folder / f"{HOOK}.py")
-        self._beliefs = dict.fromkeys(names, Beliefs())
-        for name in self._beliefs:
-            self._tell(name)
+        self._states = dict.fromkeys(names, MachineState())
+        for name in self._states:
+            self._update(name)
 
     def environment(self, name: str) -> dict[str, str]:
         """Return the environment variables with which the node must be started."""
         path = os.pathsep.join(filter(None, (str(self._folder), os.environ.get("PYTHONPATH"))))
-        return {FILE: str(self._folder / name), "PYTHONPATH": path, "PYTHONFAULTHANDLER": "1"}
+        return {STATE_FILE_VARIABLE: str(self._folder / name), "PYTHONPATH": path, "PYTHONFAULTHANDLER": "1"}
 
-    def set_clock(self, name: str, ahead_s: float = 0.0, gains: float = 0.0) -> None:
-        """Set the node's clock ahead by `ahead_s`, and make it gain `gains` seconds per second from now on."""
-        self._tell(name, ahead_s=ahead_s - gains * time.monotonic(), gains=gains)
+    def set_clock(self, name: str, ahead_s: float = 0.0, drift: float = 0.0) -> None:
+        """Set the node's clock ahead by `ahead_s`, and make it gain `drift` seconds per second from now on."""
+        self._update(name, ahead_s=ahead_s - drift * time.monotonic(), drift=drift)
 
     def set_disk(
         self, name: str, *, is_full: bool = False, flush_s: float = 0.0, write_errno: int = 0, flush_errno: int = 0
     ) -> None:
-        full = time.monotonic() if is_full else 0.0
-        self._tell(name, full=full, flush_s=flush_s, write_errno=write_errno, flush_errno=flush_errno)
+        full_since_s = time.monotonic() if is_full else 0.0
+        self._update(name, full_since_s=full_since_s, flush_s=flush_s, write_errno=write_errno, flush_errno=flush_errno)
 
-    def _tell(self, name: str, **changes: Any) -> None:
-        self._beliefs[name] = self._beliefs[name]._replace(**changes)
+    def _update(self, name: str, **changes: Any) -> None:
+        self._states[name] = self._states[name]._replace(**changes)
         with open(self._folder / name, "r+b" if (self._folder / name).exists() else "wb") as file:
-            file.write(_BELIEFS.pack(*self._beliefs[name]))
+            file.write(_STATE_FORMAT.pack(*self._states[name]))
 
 
 class _Disk:
@@ -85,62 +85,62 @@ class _Disk:
 
     def __init__(self, shared: mmap.mmap) -> None:
         self._shared = shared
-        self._full, self._room_bytes = 0.0, 0
+        self._full_since_s, self._free_bytes = 0.0, 0
         self._pwrite, self._ftruncate, self._unlink, self._fdatasync = os.pwrite, os.ftruncate, os.unlink, os.fdatasync
 
     def pwrite(self, handle: int, data: bytes | memoryview, offset: int) -> int:
         """Write `data`. Like the kernel, write only the part that fits if the disk is full."""
-        _fail_with(_believed(self._shared).write_errno)
+        _fail_with(_read_state(self._shared).write_errno)
         if self._is_full():
             grows_bytes = max(0, offset + len(data) - os.fstat(handle).st_size)
-            missing_bytes = max(0, grows_bytes - self._room_bytes)
+            missing_bytes = max(0, grows_bytes - self._free_bytes)
             if missing_bytes and missing_bytes >= len(data):
                 _fail_with(errno.ENOSPC)
-            self._room_bytes -= grows_bytes - missing_bytes
+            self._free_bytes -= grows_bytes - missing_bytes
             data = data[: len(data) - missing_bytes]
         return self._pwrite(handle, data, offset)
 
     def ftruncate(self, handle: int, size_bytes: int) -> None:
         if self._is_full():
-            self._room_bytes += max(0, os.fstat(handle).st_size - size_bytes)
+            self._free_bytes += max(0, os.fstat(handle).st_size - size_bytes)
         self._ftruncate(handle, size_bytes)
 
     def unlink(self, path: str | Path, *, dir_fd: int | None = None) -> None:
         if self._is_full():
-            self._room_bytes += os.stat(path, dir_fd=dir_fd, follow_symlinks=False).st_size
+            self._free_bytes += os.stat(path, dir_fd=dir_fd, follow_symlinks=False).st_size
         self._unlink(path, dir_fd=dir_fd)
 
     def fdatasync(self, handle: int) -> None:
-        believed = _believed(self._shared)
-        time.sleep(believed.flush_s)
-        _fail_with(believed.flush_errno)
+        state = _read_state(self._shared)
+        time.sleep(state.flush_s)
+        _fail_with(state.flush_errno)
         self._fdatasync(handle)
 
     def _is_full(self) -> bool:
-        full = _believed(self._shared).full
-        if full != self._full:
-            self._full, self._room_bytes = full, 0
-        return full > 0
+        full_since_s = _read_state(self._shared).full_since_s
+        if full_since_s != self._full_since_s:
+            self._full_since_s, self._free_bytes = full_since_s, 0
+        return full_since_s > 0
 
 
-def _fail_with(number: int) -> None:
-    if number:
-        raise OSError(number, os.strerror(number))
+def _fail_with(error_number: int) -> None:
+    if error_number:
+        raise OSError(error_number, os.strerror(error_number))
 
 
-def _believed(shared: mmap.mmap) -> Beliefs:
-    return Beliefs(*_BELIEFS.unpack(shared[:]))
+def _read_state(shared: mmap.mmap) -> MachineState:
+    return MachineState(*_STATE_FORMAT.unpack(shared[:]))
 
 
-def follow(file: str) -> None:
+def install_patches(file: str) -> None:
     """Patch this process's clock and disk functions to follow the settings in `file`."""
-    with open(file, "rb") as opened:
-        shared = mmap.mmap(opened.fileno(), _BELIEFS.size, access=mmap.ACCESS_READ)
+    with open(file, "rb") as state_file:
+        shared = mmap.mmap(state_file.fileno(), _STATE_FORMAT.size, access=mmap.ACCESS_READ)
     time_s, time_ns = time.time, time.time_ns
 
     def ahead_s() -> float:
-        believed = _believed(shared)
-        return believed.ahead_s + believed.gains * time.monotonic()
+        state = _read_state(shared)
+        return state.ahead_s + state.drift * time.monotonic()
 
     time.time = lambda: time_s() + ahead_s()
     time.time_ns = lambda: time_ns() + int(ahead_s() * 1e9)
@@ -149,15 +149,15 @@ def follow(file: str) -> None:
         setattr(os, name, getattr(disk, name))
 
 
-def _import_hidden() -> None:
+def _import_shadowed() -> None:
     """Import the `sitecustomize` module that this one shadows, if any."""
-    path = [place for place in sys.path if place != os.path.dirname(__file__)]
+    path = [entry for entry in sys.path if entry != os.path.dirname(__file__)]
     spec = importlib.machinery.PathFinder.find_spec(HOOK, path)
     if spec is not None and spec.loader is not None:
         spec.loader.exec_module(importlib.util.module_from_spec(spec))
 
 
 if __name__ == HOOK:
-    if FILE in os.environ:
-        follow(os.environ[FILE])
-    _import_hidden()
+    if STATE_FILE_VARIABLE in os.environ:
+        install_patches(os.environ[STATE_FILE_VARIABLE])
+    _import_shadowed()

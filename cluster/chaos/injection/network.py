@@ -35,9 +35,10 @@ class Network:
 
     def __init__(self, peers: Mapping[str, str], kafka: Mapping[str, Sequence[str]]) -> None:
         self._peers, self._kafka = peers, kafka
-        self._between_nodes = Proxy({address: _behind(address) for address in peers.values()})
+        self._between_nodes = Proxy({address: _bind_address(address) for address in peers.values()})
         self._to_kafka = Proxy(
-            {address: _behind(address) for brokers in kafka.values() for address in brokers}, source=lambda _: _NODE
+            {address: _bind_address(address) for brokers in kafka.values() for address in brokers},
+            source=lambda _: _NODE,
         )
 
     def __enter__(self) -> Network:
@@ -49,20 +50,20 @@ class Network:
         self._between_nodes.stop()
         self._to_kafka.stop()
 
-    def strike(self, names: Iterable[str], ways: Direction, rule: Rule) -> None:
+    def disrupt(self, names: Iterable[str], directions: Direction, rule: Rule) -> None:
         """Apply `rule` to these directions of each node's traffic, including among these nodes, until `heal`."""
         between_nodes: dict[Pair, Rule] = {}
         to_kafka: dict[Pair, Rule] = {}
         for name in names:
             own, brokers = self._peers[name], self._kafka[name]
             others = [address for address in self._peers.values() if address != own]
-            if Direction.TO_PEERS in ways:
+            if Direction.TO_PEERS in directions:
                 between_nodes |= {(own, other): rule for other in others}
-            if Direction.FROM_PEERS in ways:
+            if Direction.FROM_PEERS in directions:
                 between_nodes |= {(other, own): rule for other in others}
-            if Direction.TO_KAFKA in ways:
+            if Direction.TO_KAFKA in directions:
                 to_kafka |= {(_NODE, broker): rule for broker in brokers}
-            if Direction.FROM_KAFKA in ways:
+            if Direction.FROM_KAFKA in directions:
                 to_kafka |= {(broker, _NODE): rule for broker in brokers}
         self._between_nodes.set_rules(between_nodes)
         self._to_kafka.set_rules(to_kafka)
@@ -80,5 +81,5 @@ class Network:
                 self._between_nodes.reset(self._peers[name], other)
 
 
-def _behind(address: str) -> str:
+def _bind_address(address: str) -> str:
     return f"{HOST}:{address.rpartition(':')[2]}"

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-CALM_S = (0.5, 6.0)  # often shorter than a takeover
+GAP_S = (0.5, 6.0)  # range of the pause between two faults, often shorter than a takeover
 FIRST_AFTER_S = 1.0
 RESTART_S = 15.0  # approximate time for one node to finish its slow tasks and restart
 
@@ -37,14 +37,16 @@ class Maintenance(enum.StrEnum):
 
 
 # Probability per fault that allows the action. A rolling restart takes as long as five faults.
-MAINTAINED = {Maintenance.MEMBERS: 0.25, Maintenance.ROLL: 0.06}
+MAINTENANCE_PROBABILITY = {Maintenance.MEMBERS: 0.25, Maintenance.ROLL: 0.06}
 
 
 class Kind(Protocol):
     """The properties of a kind of fault that the planner needs.
 
-    `heals_s` is roughly how long ending the fault takes on a busy machine. `admits` lists the maintenance that may run
-    during it.
+    Attributes:
+        lasts_s: The minimum and maximum duration of the fault.
+        recovery_s: Roughly how long ending the fault takes on a busy machine.
+        allowed_maintenance: The operator actions that may run during the fault.
     """
 
     @property
@@ -54,13 +56,13 @@ class Kind(Protocol):
     @property
     def lasts_s(self) -> tuple[float, float]: ...
     @property
-    def heals_s(self) -> float: ...
+    def recovery_s(self) -> float: ...
     @property
-    def admits(self) -> tuple[Maintenance, ...]: ...
+    def allowed_maintenance(self) -> tuple[Maintenance, ...]: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Planned:
+class PlannedFault:
     """One planned fault.
 
     `places` holds the zero-based indexes of the affected nodes. For a fault of the leader, it is the fallback if there
@@ -75,21 +77,21 @@ class Planned:
     maintained: int = 0
 
 
-def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int) -> list[Planned]:
+def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int) -> list[PlannedFault]:
     """Return at least one fault. The last one ends about `length_s` after the start."""
     rng = random.Random(seed)
-    planned: list[Planned] = []
+    planned: list[PlannedFault] = []
     deck: list[Kind] = []
     at_s = min(FIRST_AFTER_S, length_s / 2)
     while at_s < length_s:
         deck = deck or rng.sample(kinds, len(kinds))
         kind = deck.pop()
-        lasts_s, places = rng.uniform(*kind.lasts_s), _places(kind.target, rng, nodes)
+        lasts_s, places = rng.uniform(*kind.lasts_s), _choose_nodes(kind.target, rng, nodes)
         if planned and at_s + lasts_s > length_s:
             break
-        maintenance = _maintenance(kind, rng, nodes, left_s=length_s - at_s - lasts_s)
+        maintenance = _choose_maintenance(kind, rng, nodes, left_s=length_s - at_s - lasts_s)
         planned.append(
-            Planned(
+            PlannedFault(
                 at_s=round(at_s, 3),
                 kind=kind.name,
                 lasts_s=round(min(lasts_s, length_s), 3),
@@ -98,18 +100,25 @@ def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int
                 maintained=rng.randrange(nodes),
             )
         )
-        at_s += lasts_s + kind.heals_s + rng.uniform(*CALM_S)
+        at_s += lasts_s + kind.recovery_s + rng.uniform(*GAP_S)
         if maintenance is Maintenance.ROLL:
             at_s += nodes * RESTART_S
     return planned
 
 
-def _maintenance(kind: Kind, rng: random.Random, nodes: int, *, left_s: float) -> Maintenance | None:
+def _choose_maintenance(kind: Kind, rng: random.Random, nodes: int, *, left_s: float) -> Maintenance | None:
     fits = {Maintenance.MEMBERS: nodes > 1, Maintenance.ROLL: left_s >= nodes * RESTART_S}
-    return next((one for one in kind.admits if fits[one] and rng.random() < MAINTAINED[one]), None)
+    return next(
+        (
+            action
+            for action in kind.allowed_maintenance
+            if fits[action] and rng.random() < MAINTENANCE_PROBABILITY[action]
+        ),
+        None,
+    )
 
 
-def _places(target: Target, rng: random.Random, nodes: int) -> tuple[int, ...]:
+def _choose_nodes(target: Target, rng: random.Random, nodes: int) -> tuple[int, ...]:
     match target:
         case Target.NODE | Target.LEADER:
             return (rng.randrange(nodes),)

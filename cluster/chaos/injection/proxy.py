@@ -26,9 +26,9 @@ from quorate.consensus.transport.handshake import Hello, decode_handshake
 
 CHUNK_BYTES = 64 * 1024
 CHUNKS_HELD_MAX = 256  # per direction of a connection; beyond this, the sender's socket fills
-SENT_AGAIN_S = 0.2  # Linux's minimum retransmission timeout
+RETRANSMIT_S = 0.2  # Linux's minimum retransmission timeout
 FIRST_FRAME_S = 5.0
-CONTROL_S = 10.0  # timeout for calls into the event loop
+CONTROL_TIMEOUT_S = 10.0  # timeout for calls into the event loop
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,10 +55,10 @@ def source_in_hello(data: bytes) -> str | None:
     reader = FrameReader()
     reader.add(data)
     for message in reader.take(1):
-        word = decode_handshake(message)
-        if not isinstance(word, Hello):
+        handshake = decode_handshake(message)
+        if not isinstance(handshake, Hello):
             raise ValueError(f"expected a hello as the first message of the connection, got {message['type']!r}")
-        return word.own.node
+        return handshake.own.node
     return None
 
 
@@ -80,13 +80,13 @@ class Proxy:
     def start(self) -> None:
         """Start the proxy, and return once it listens on all public addresses."""
         self._thread.start()
-        self._do(self._listen())
+        self._call_in_loop(self._listen())
 
     def stop(self) -> None:
         if self._thread.is_alive():
-            self._do(self._close())
+            self._call_in_loop(self._close())
             self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join(CONTROL_S)
+            self._thread.join(CONTROL_TIMEOUT_S)
         self._loop.close()
 
     def __enter__(self) -> Proxy:
@@ -101,7 +101,7 @@ class Proxy:
 
     def set_rules(self, rules: Mapping[Pair, Rule]) -> None:
         """Replace the rules of these pairs atomically."""
-        self._do(self._set_rules(dict(rules)))
+        self._call_in_loop(self._set_rules(dict(rules)))
 
     def cut(self, one: Iterable[str], other: Iterable[str]) -> None:
         """Cut both directions between every node in `one` and every node in `other`."""
@@ -115,10 +115,10 @@ class Proxy:
 
     def reset(self, one: str, other: str) -> int:
         """Close the connections between two nodes with a TCP reset, and return their number."""
-        return int(self._do(self._reset(one, other)))
+        return int(self._call_in_loop(self._reset(one, other)))
 
-    def _do(self, work: Any) -> Any:
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(CONTROL_S)
+    def _call_in_loop(self, coroutine: Any) -> Any:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(CONTROL_TIMEOUT_S)
 
     async def _listen(self) -> None:
         for public, bind in self._nodes.items():
@@ -134,12 +134,12 @@ class Proxy:
     async def _close(self) -> None:
         for server in self._servers:
             server.close()
-        ending = dict(self._connections)
-        for task, (_, writers) in ending.items():
+        connections = dict(self._connections)
+        for task, (_, writers) in connections.items():
             for writer in writers:
                 _abort(writer)
             task.cancel()
-        await asyncio.gather(*ending, return_exceptions=True)
+        await asyncio.gather(*connections, return_exceptions=True)
         await asyncio.sleep(0)  # the transports close in the next iteration of the loop
 
     async def _set_rules(self, rules: dict[Pair, Rule]) -> None:
@@ -150,15 +150,15 @@ class Proxy:
                 changed.set()
 
     async def _reset(self, one: str, other: str) -> int:
-        ended = 0
+        count = 0
         for task, (pair, writers) in list(self._connections.items()):
             if set(pair) == {one, other}:
                 for writer in writers:
                     _abort(writer)
                 task.cancel()
                 del self._connections[task]
-                ended += 1
-        return ended
+                count += 1
+        return count
 
     async def _serve(
         self, receiver: str, bind: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -170,25 +170,25 @@ class Proxy:
             self._connections[task] = (("?", receiver), writers)
             sender, first = await asyncio.wait_for(self._read_source(reader), FIRST_FRAME_S)
             self._connections[task] = ((sender, receiver), writers)
-            first += await self._until_dialled((sender, receiver), reader)
-            far_reader, far_writer = await asyncio.open_connection(*_split(bind), limit=CHUNK_BYTES)
-            writers.append(far_writer)
-            there = asyncio.create_task(self._carry((sender, receiver), first, reader, far_writer))
-            back = asyncio.create_task(self._carry((receiver, sender), b"", far_reader, writer))
+            first += await self._wait_to_connect((sender, receiver), reader)
+            target_reader, target_writer = await asyncio.open_connection(*_split(bind), limit=CHUNK_BYTES)
+            writers.append(target_writer)
+            outbound = asyncio.create_task(self._forward((sender, receiver), first, reader, target_writer))
+            inbound = asyncio.create_task(self._forward((receiver, sender), b"", target_reader, writer))
             try:
-                await asyncio.wait((there, back), return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait((outbound, inbound), return_when=asyncio.FIRST_COMPLETED)
             finally:
-                there.cancel()
-                back.cancel()
-                await asyncio.gather(there, back, return_exceptions=True)
+                outbound.cancel()
+                inbound.cancel()
+                await asyncio.gather(outbound, inbound, return_exceptions=True)
         except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
             _abort(writer)  # the target is down, or the caller is not a node: behave like a dead process
         except asyncio.CancelledError:
             pass  # a reset or stop, which the server must not report as an error
         finally:
             self._connections.pop(task, None)
-            for each in writers:
-                each.close()
+            for stream in writers:
+                stream.close()
 
     async def _read_source(self, reader: asyncio.StreamReader) -> tuple[str, bytes]:
         data = b""
@@ -199,7 +199,7 @@ class Proxy:
             data += more
         return sender, data
 
-    async def _until_dialled(self, pair: Pair, reader: asyncio.StreamReader) -> bytes:
+    async def _wait_to_connect(self, pair: Pair, reader: asyncio.StreamReader) -> bytes:
         """Wait until neither direction is cut, and return the data that the caller sent meanwhile.
 
         A real cut drops the TCP handshake, so the target must not see the connection before then, or at all if the
@@ -207,10 +207,10 @@ class Proxy:
         """
         more = b""
         reading = asyncio.create_task(reader.read(CHUNK_BYTES))
-        opened = asyncio.create_task(self._until_passable(pair, (pair[1], pair[0])))
+        uncut = asyncio.create_task(self._wait_until_uncut(pair, (pair[1], pair[0])))
         try:
-            while not opened.done():
-                await asyncio.wait((reading, opened), return_when=asyncio.FIRST_COMPLETED)
+            while not uncut.done():
+                await asyncio.wait((reading, uncut), return_when=asyncio.FIRST_COMPLETED)
                 if reading.done():
                     data = reading.result()
                     if not data or len(more) > CHUNK_BYTES:
@@ -221,22 +221,22 @@ class Proxy:
                     reading = asyncio.create_task(reader.read(CHUNK_BYTES))
             return more + (reading.result() if reading.done() else b"")
         finally:
-            opened.cancel()
+            uncut.cancel()
             reading.cancel()
-            await asyncio.gather(opened, reading, return_exceptions=True)
+            await asyncio.gather(uncut, reading, return_exceptions=True)
 
-    async def _carry(
+    async def _forward(
         self, pair: Pair, first: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         """Forward one direction of a connection until its end of stream has been delivered."""
-        held: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_HELD_MAX)
-        reading = asyncio.create_task(self._hold(pair, first, reader, held))
+        chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_HELD_MAX)
+        reading = asyncio.create_task(self._enqueue_chunks(pair, first, reader, chunks))
         try:
             while True:
-                due, data = await held.get()
+                due, data = await chunks.get()
                 if (wait_s := due - self._loop.time()) > 0:
                     await asyncio.sleep(wait_s)
-                await self._until_passable(pair)
+                await self._wait_until_uncut(pair)
                 if not data:
                     return
                 writer.write(data)
@@ -250,29 +250,29 @@ class Proxy:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
 
-    async def _hold(
-        self, pair: Pair, data: bytes, reader: asyncio.StreamReader, held: asyncio.Queue[tuple[float, bytes]]
+    async def _enqueue_chunks(
+        self, pair: Pair, data: bytes, reader: asyncio.StreamReader, chunks: asyncio.Queue[tuple[float, bytes]]
     ) -> None:
         """Queue the sender's chunks with their earliest delivery times. An empty chunk marks the end of the stream."""
         if data:
-            await held.put((self._due(pair), data))
+            await chunks.put((self._delivery_time(pair), data))
         while True:
             try:
                 data = await reader.read(CHUNK_BYTES)
             except OSError:
                 data = b""
-            await held.put((self._due(pair), data))
+            await chunks.put((self._delivery_time(pair), data))
             if not data:
                 return
 
-    def _due(self, pair: Pair) -> float:
+    def _delivery_time(self, pair: Pair) -> float:
         rule = self._rules.get(pair, PASS)
-        lost_s = SENT_AGAIN_S if rule.loss and self._rng.random() < rule.loss else 0.0
+        lost_s = RETRANSMIT_S if rule.loss and self._rng.random() < rule.loss else 0.0
         return self._loop.time() + rule.delay_s + self._rng.random() * rule.jitter_s + lost_s
 
-    async def _until_passable(self, *pairs: Pair) -> None:
-        while closed := [pair for pair in pairs if self._rules.get(pair, PASS).cut]:
-            await self._changed.setdefault(closed[0], asyncio.Event()).wait()
+    async def _wait_until_uncut(self, *pairs: Pair) -> None:
+        while cut_pairs := [pair for pair in pairs if self._rules.get(pair, PASS).cut]:
+            await self._changed.setdefault(cut_pairs[0], asyncio.Event()).wait()
 
 
 def _split(address: str) -> tuple[str, int]:

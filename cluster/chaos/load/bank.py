@@ -20,8 +20,8 @@ from quorate.cluster.values.errors import SettingsError, Unavailable
 
 ACCOUNTS = 10
 OPENING_CENTS = 100_000
-BUSY_S = 30  # a paused worker may hold a lock
-CONNECT_S = 10
+LOCK_TIMEOUT_S = 30  # a paused worker may hold a lock
+CONNECT_TIMEOUT_S = 10
 SCHEMES = ("postgresql://", "postgres://")
 TABLES = (
     "CREATE TABLE accounts (account INTEGER PRIMARY KEY, cents BIGINT NOT NULL)",
@@ -32,7 +32,7 @@ TABLES = (
 def connect(address: str) -> Any:
     """Open a DB-API connection, which the caller must close."""
     if address.startswith("file:"):
-        return sqlite3.connect(address, uri=True, timeout=BUSY_S)
+        return sqlite3.connect(address, uri=True, timeout=LOCK_TIMEOUT_S)
     return _psycopg().connect(address)
 
 
@@ -51,7 +51,7 @@ def open_bank(path: Path, database: str) -> Generator[str, None, None]:
     They are stored on the server with the URL `database`, or in the file `path` if that is empty.
     """
     if not database:
-        make_file(path)
+        create_sqlite_bank(path)
         yield sqlite_address(path)
         return
     psycopg, schema = _psycopg(), f"quorate_chaos_{secrets.token_hex(4)}"
@@ -59,13 +59,13 @@ def open_bank(path: Path, database: str) -> Generator[str, None, None]:
     try:
         with psycopg.connect(address) as connection:
             connection.execute(f"CREATE SCHEMA {schema}")
-            _fill(connection, [(account, OPENING_CENTS) for account in range(ACCOUNTS)], [])
+            _create_tables(connection, [(account, OPENING_CENTS) for account in range(ACCOUNTS)], [])
     except psycopg.Error as error:
-        raise SettingsError(f"--database {shown(database)} cannot be used: {_words(error)}") from None
+        raise SettingsError(f"--database {without_password(database)} cannot be used: {_one_line(error)}") from None
     try:
         yield address
     finally:
-        _remove(address, schema)
+        _drop_schema(address, schema)
 
 
 def _address_of(database: str, schema: str) -> str:
@@ -74,55 +74,55 @@ def _address_of(database: str, schema: str) -> str:
     try:
         if not database.startswith(SCHEMES):
             raise ValueError
-        given = {"connect_timeout": CONNECT_S} | psycopg.conninfo.conninfo_to_dict(database)
+        parameters = {"connect_timeout": CONNECT_TIMEOUT_S} | psycopg.conninfo.conninfo_to_dict(database)
     except (ValueError, psycopg.Error):
         raise SettingsError("--database is not a PostgreSQL URL: use the form postgresql://user@host/name") from None
-    options = f"{given.pop('options', '')} -c search_path={schema} -c lock_timeout={BUSY_S}s"
-    return str(psycopg.conninfo.make_conninfo(**given, options=options.strip()))
+    options = f"{parameters.pop('options', '')} -c search_path={schema} -c lock_timeout={LOCK_TIMEOUT_S}s"
+    return str(psycopg.conninfo.make_conninfo(**parameters, options=options.strip()))
 
 
-def _remove(address: str, schema: str) -> None:
+def _drop_schema(address: str, schema: str) -> None:
     psycopg = _psycopg()
     try:
         with psycopg.connect(address) as connection:
             connection.execute(f"DROP SCHEMA {schema} CASCADE")
     except psycopg.Error as error:
         raise Unavailable(
-            f"the test schema {schema} could not be dropped, so drop it manually: {_words(error)}"
+            f"the test schema {schema} could not be dropped, so drop it manually: {_one_line(error)}"
         ) from None
 
 
-def make_file(path: Path, balances: dict[int, int] | None = None, transfers: Iterable[Transfer] = ()) -> None:
+def create_sqlite_bank(path: Path, balances: dict[int, int] | None = None, transfers: Iterable[Transfer] = ()) -> None:
     """Create an SQLite file with these balances and transfers. By default all accounts have their opening balance."""
     rows = dict.fromkeys(range(ACCOUNTS), OPENING_CENTS) if balances is None else balances
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA journal_mode=WAL")
-        _fill(connection, rows.items(), transfers)
+        _create_tables(connection, rows.items(), transfers)
         connection.commit()
 
 
-def _fill(connection: Any, balances: Iterable[tuple[int, int]], transfers: Iterable[Transfer]) -> None:
+def _create_tables(connection: Any, balances: Iterable[tuple[int, int]], transfers: Iterable[Transfer]) -> None:
     for table in TABLES:
         connection.execute(table)
     for account, cents in balances:
         connection.execute(f"INSERT INTO accounts VALUES ({account}, {cents})")
-    for one in transfers:
-        _insert(connection, one)
+    for payment in transfers:
+        _insert(connection, payment)
 
 
-def transfer(connection: Any, one: Transfer) -> None:
+def transfer(connection: Any, payment: Transfer) -> None:
     """Perform a transfer in the connection's current transaction.
 
     Accounts are locked in ascending order to avoid deadlocks. The table of transfers has no unique column, so that a
     duplicate transfer is recorded and can be detected.
     """
-    _insert(connection, one)
-    for account, cents in sorted([(one.source, -one.cents), (one.target, one.cents)]):
+    _insert(connection, payment)
+    for account, cents in sorted([(payment.source, -payment.cents), (payment.target, payment.cents)]):
         connection.execute(f"UPDATE accounts SET cents = cents + {cents} WHERE account = {account}")
 
 
-def _insert(connection: Any, one: Transfer) -> None:
-    row = f"{one.number}, {one.key}, {one.at_s!r}, {one.source}, {one.target}, {one.cents}"
+def _insert(connection: Any, payment: Transfer) -> None:
+    row = f"{payment.number}, {payment.key}, {payment.at_s!r}, {payment.source}, {payment.target}, {payment.cents}"
     connection.execute(f"INSERT INTO transfers VALUES ({row})")
 
 
@@ -135,15 +135,15 @@ def read_bank(address: str) -> tuple[dict[int, int], list[Transfer]]:
             names = ("number", "key", "at_s", "source", "target", "cents")
             return balances, [Transfer(**dict(zip(names, row, strict=True))) for row in rows.fetchall()]
     except Exception as error:  # the two drivers share no exception class
-        raise Unavailable(f"the test accounts could not be read: {_words(error)}") from error
+        raise Unavailable(f"the test accounts could not be read: {_one_line(error)}") from error
 
 
-def shown(url: str) -> str:
+def without_password(url: str) -> str:
     """Return the URL without its password."""
-    return re.sub(r"(//[^:/@]*):[^/]*@|[?&]\w*password=[^&#]*", lambda found: f"{found[1]}@" if found[1] else "", url)
+    return re.sub(r"(//[^:/@]*):[^/]*@|[?&]\w*password=[^&#]*", lambda match: f"{match[1]}@" if match[1] else "", url)
 
 
-def _words(error: Exception) -> str:
+def _one_line(error: Exception) -> str:
     return " ".join(str(error).split())
 
 

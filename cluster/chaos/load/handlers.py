@@ -2,6 +2,9 @@
 
 Tasks sleep before and after their effect, so that faults occur on both sides of it. All except the at-most-once tasks
 have a very high retry limit, so a dead task means that the cluster gave up on it.
+
+Common arguments: `effects` is the path of the file that gets one line per effect, `work` the value of the `TaskType`,
+`number` the submit's sequence number, and `work_s` how long the task sleeps.
 """
 
 from __future__ import annotations
@@ -13,18 +16,18 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from quorate.cluster.chaos.checking.history import Transfer, Work
+from quorate.cluster.chaos.checking.history import TaskType, Transfer
 from quorate.cluster.chaos.load.bank import connect, transfer
-from quorate.cluster.chaos.load.workload import BANK, SPECIAL
+from quorate.cluster.chaos.load.workload import BANK_VARIABLE, SPECIAL_VARIABLE
 from quorate.executor import Context, Retry, checks, handler
 
-OFTEN = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
+MANY_RETRIES = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
 # The run kills nodes and workers, so a death is never the task's fault.
-PATIENT = replace(OFTEN, on={"TaskDied": OFTEN})
-AT_REST_S = 0.1  # settling time of the checks: a process that has exited writes nothing more
+RETRY = replace(MANY_RETRIES, on={"TaskDied": MANY_RETRIES})
+SETTLE_S = 0.1  # settling time of the checks: a process that has exited writes nothing more
 
 
-@handler(lane="cpu-short", guarantee="at-least-once", retry=PATIENT)
+@handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
 def chaos_append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
     _append(effects, work, number, work_s, context)
 
@@ -34,33 +37,33 @@ def chaos_at_most_once(effects: str, work: str, number: int, work_s: float, cont
     _append(effects, work, number, work_s, context)
 
 
-@handler(lane="io-short", guarantee="at-least-once", retry=PATIENT)
+@handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
 def chaos_limited(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
     began_s = now_s()
     time.sleep(work_s)
-    _leave_line(effects, work, number, context, f" {began_s:.6f}")
+    _write_effect(effects, work, number, context, f" {began_s:.6f}")
 
 
-@handler(lane="io-short", guarantee="at-least-once", retry=PATIENT)
+@handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
 def chaos_step(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
-    chaos_limited(effects, Work.SEQUENCED.value, number, work_s, context)
+    chaos_limited(effects, TaskType.ORDER_KEY.value, number, work_s, context)
     if is_failing and context.attempt == 1:
         raise ConnectionError("the first attempt fails on purpose")
 
 
-@handler(lane="io-long", guarantee="at-least-once", retry=PATIENT)
+@handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
 def chaos_long_step(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
     """Like `chaos_step`, in another lane, so that an order spans handlers and worker pools."""
     chaos_step(effects, number, work_s, is_failing, context)
 
 
 def has_tick(effects: str, fire_time: datetime, context: Context) -> bool:
-    return has_line(effects, Work.SCHEDULED.value, _number_of(fire_time), 0.0, context)
+    return has_line(effects, TaskType.SCHEDULED.value, _number_of(fire_time), 0.0, context)
 
 
-@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_tick, settle_s=AT_REST_S), retry=PATIENT)
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_tick, settle_s=SETTLE_S), retry=RETRY)
 def chaos_tick(effects: str, fire_time: datetime, context: Context) -> None:
-    _leave_line(effects, Work.SCHEDULED.value, _number_of(fire_time), context)
+    _write_effect(effects, TaskType.SCHEDULED.value, _number_of(fire_time), context)
 
 
 def _number_of(fire_time: datetime) -> int:
@@ -74,7 +77,7 @@ def chaos_burden(data: bytes) -> None:
 
 def _append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
     time.sleep(work_s / 2)
-    _leave_line(effects, work, number, context)
+    _write_effect(effects, work, number, context)
     time.sleep(work_s / 2)
 
 
@@ -83,10 +86,10 @@ def now_s() -> float:
     return time.clock_gettime(time.CLOCK_REALTIME)
 
 
-def _leave_line(effects: str, work: str, number: int, context: Context, more: str = "") -> None:
+def _write_effect(effects: str, work: str, number: int, context: Context, suffix: str = "") -> None:
     file = os.open(effects, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
     try:
-        os.write(file, f"{now_s():.6f} {context.key} {number} {work}{more}\n".encode())  # one atomic append
+        os.write(file, f"{now_s():.6f} {context.key} {number} {work}{suffix}\n".encode())  # one atomic append
     finally:
         os.close(file)
 
@@ -96,39 +99,39 @@ def has_line(effects: str, work: str, number: int, work_s: float, context: Conte
     return file.exists() and f" {context.key} {number} {work}\n" in file.read_text()
 
 
-@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=AT_REST_S), retry=PATIENT)
+@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
 async def chaos_slow(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    """Sleep, then leave a line. The check does not fence, so two concurrent attempts would leave two."""
+    """Sleep, then record an effect. The check does not fence, so two concurrent attempts would record two."""
     await asyncio.sleep(work_s)
-    _leave_line(effects, work, number, context)
+    _write_effect(effects, work, number, context)
 
 
-@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=AT_REST_S), retry=PATIENT)
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
 def chaos_backlogged(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    """Leave a line. Running both a record and its copy would leave two."""
-    _leave_line(effects, work, number, context)
+    """Record an effect. Running both a record and its copy would record two."""
+    _write_effect(effects, work, number, context)
 
 
 def has_special_line(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> bool:
     return has_line(effects, work, number, work_s, context)
 
 
-if os.environ.get(SPECIAL):
-    special_check = checks.callback(has_special_line, settle_s=AT_REST_S)
+if os.environ.get(SPECIAL_VARIABLE):
+    special_check = checks.callback(has_special_line, settle_s=SETTLE_S)
 
-    @handler(lane="cpu-short", guarantee="exactly-once", check=special_check, retry=PATIENT)
+    @handler(lane="cpu-short", guarantee="exactly-once", check=special_check, retry=RETRY)
     def chaos_special(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> None:
-        """Leave a line. Lending a task again while it still runs would leave two."""
+        """Record an effect. Lending a task again while it still runs would record two."""
         _append(effects, work, number, work_s, context)
 
 
-transferred = checks.sql(lambda: connect(os.environ[BANK]))
+transferred = checks.sql(lambda: connect(os.environ[BANK_VARIABLE]))
 
 
-@handler(lane="cpu-short", guarantee="exactly-once", check=transferred, retry=PATIENT)
+@handler(lane="cpu-short", guarantee="exactly-once", check=transferred, retry=RETRY)
 def chaos_transfer(number: int, source: int, target: int, cents: int, work_s: float, context: Context) -> None:
     time.sleep(work_s / 2)
     with transferred.transaction(context) as connection:
-        one = Transfer(number=number, key=context.key, at_s=now_s(), source=source, target=target, cents=cents)
-        transfer(connection, one)
+        payment = Transfer(number=number, key=context.key, at_s=now_s(), source=source, target=target, cents=cents)
+        transfer(connection, payment)
     time.sleep(work_s / 2)

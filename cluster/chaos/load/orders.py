@@ -1,4 +1,4 @@
-"""The outbox workload of a chaos run: orders that each submit a task in their database transaction (shell).
+"""The outbox workload of a chaos run: shop orders that each submit a task in their database transaction (shell).
 
 Some transactions are rolled back. The relay is a separate process, so that it can be killed.
 """
@@ -14,18 +14,18 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from quorate.cluster.chaos.checking.history import Effect, Work
+from quorate.cluster.chaos.checking.history import Effect, TaskType
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector
 from quorate.cluster.outbox.outbox import Outbox
 
-EVERY_S = 0.2
-ROLLED_BACK = 4  # every nth order is rolled back
-LOOK_S = 0.5
-END_S = 10.0
+ORDER_INTERVAL_S = 0.2
+ROLLBACK_EVERY = 4  # every nth order is rolled back
+POLL_S = 0.5
+JOIN_TIMEOUT_S = 10.0
 TABLE = "outbox"
 # The relay deletes a row once its submit is acknowledged, so this trigger records the time of the acknowledgment.
-NOTE_RELAYED = f"""
+RELAYED_TRIGGER = f"""
 CREATE TRIGGER relayed AFTER DELETE ON {TABLE} BEGIN
     UPDATE orders SET relayed_s = (julianday('now') - julianday('1970-01-01')) * 86400 WHERE task = OLD.id;
 END"""
@@ -54,7 +54,7 @@ class Orders:
                 "CREATE TABLE orders (task TEXT PRIMARY KEY, number BIGINT, written_s REAL, relayed_s REAL)"
             )
             self._outbox.create_table(connection)
-            connection.execute(NOTE_RELAYED)
+            connection.execute(RELAYED_TRIGGER)
             connection.commit()
         self.start_relay()
         self._thread.start()
@@ -70,14 +70,14 @@ class Orders:
             self._relay.kill()
             self._relay.wait()
 
-    def end(self, read: Callable[[], list[Effect]], deadline: float) -> None:
+    def end(self, read_effects: Callable[[], list[Effect]], deadline: float) -> None:
         """Stop writing orders, and wait until the tasks of all committed orders have run or the deadline passes."""
         self._stopping.set()
-        self._thread.join(END_S)
+        self._thread.join(JOIN_TIMEOUT_S)
         while time.monotonic() < deadline:
-            if self.committed <= {effect.number for effect in read() if effect.work is Work.ORDERED}:
+            if self.committed <= {effect.number for effect in read_effects() if effect.work is TaskType.OUTBOX}:
                 return
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
     def in_outbox(self) -> dict[int, tuple[float, float]]:
         """Return when each relayed order's task entered and left the outbox, by order number."""
@@ -87,19 +87,19 @@ class Orders:
 
     def close(self) -> None:
         self._stopping.set()
-        self._thread.join(END_S)
+        self._thread.join(JOIN_TIMEOUT_S)
         self.kill_relay()
         self._client.close()
 
     def _run(self) -> None:
         number = 0
         with closing(self._connect()) as connection:
-            while not self._stopping.wait(EVERY_S):
+            while not self._stopping.wait(ORDER_INTERVAL_S):
                 number += 1
                 connection.execute("BEGIN IMMEDIATE")
-                self._outbox.submit(connection, "chaos_append", str(self._effects), Work.ORDERED.value, number, 0.0)
+                self._outbox.submit(connection, "chaos_append", str(self._effects), TaskType.OUTBOX.value, number, 0.0)
                 connection.execute(INSERT_ORDER, (number, time.time()))
-                if number % ROLLED_BACK:
+                if number % ROLLBACK_EVERY:
                     connection.commit()
                     self.committed.add(number)
                 else:

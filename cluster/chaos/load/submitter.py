@@ -15,47 +15,48 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TextIO
 
-from quorate.cluster.chaos.checking.history import Accepted, Work
-from quorate.cluster.chaos.checking.judges import has_never_run
+from quorate.cluster.chaos.checking.history import AcceptedSubmit, TaskType
+from quorate.cluster.chaos.checking.queries import has_never_run
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Exhausted, Refused, Unavailable
 from quorate.cluster.values.task import NewTask, Submitted
 
-RATE_S = 60.0  # tasks per second: about a tenth of what two busy cores can handle
-ATTEMPT_S = 5.0
-AGAIN_S = 0.1
-CANCELS_AT_ONCE = 4
-BACKLOG_S = 60.0
+TASKS_PER_S = 60.0  # tasks per second: about a tenth of what two busy cores can handle
+ATTEMPT_TIMEOUT_S = 5.0
+RETRY_S = 0.1
+CANCEL_THREADS = 4
+BACKLOG_TIMEOUT_S = 60.0
 # Legitimate refusals, after which the task is skipped: the backlog is full, or the only node with the handler is down.
-SKIPPED = {(Work.BACKLOGGED, "resource-exhausted"), (Work.SPECIAL, "unknown-handler")}
+SKIPPED = {(TaskType.BACKLOGGED, "resource-exhausted"), (TaskType.SPECIAL, "unknown-handler")}
 
 
 class Submitter:
     """A thread that submits the tasks from `draw(number)`, and logs each accepted one to `file` as a line of JSON."""
 
-    def __init__(self, addresses: str, draw: Callable[[int], tuple[Work, NewTask]], file: Path) -> None:
-        self.accepted: list[Accepted] = []
+    def __init__(self, addresses: str, draw: Callable[[int], tuple[TaskType, NewTask]], file: Path) -> None:
+        self.accepted: list[AcceptedSubmit] = []
         self.cancelled: set[int] = set()
         self.refused: str = ""  # the error, if a permanent refusal stopped the thread
-        self.is_yours_refused = False  # whether the refused task was for the user's handler, which may be at fault
-        self._client, self._draw, self._file = Client(addresses, timeout_s=ATTEMPT_S), draw, file
+        self.is_user_task_refused = False  # whether the refused task was for the user's handler, which may be at fault
+        self._client, self._draw, self._file = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S), draw, file
         self._stopping, self._giving_up = threading.Event(), threading.Event()
-        self._cancels = ThreadPoolExecutor(CANCELS_AT_ONCE, "chaos-cancels")  # cancellations are slower than submits
+        self._cancels = ThreadPoolExecutor(CANCEL_THREADS, "chaos-cancels")  # cancellations are slower than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
 
     def submit_backlog(self, tasks: Mapping[int, NewTask]) -> None:
         """Submit these tasks, given by number, in one call before `start`. Raises `QuorateError`."""
         asked_s = time.time()
-        answers = self._client.submit_tasks(list(tasks.values()), timeout_s=BACKLOG_S)
-        work, now_s = Work.BACKLOGGED, time.time()
+        responses = self._client.submit_tasks(list(tasks.values()), timeout_s=BACKLOG_TIMEOUT_S)
+        work, now_s = TaskType.BACKLOGGED, time.time()
         with self._file.open("a", encoding="utf-8") as file:
-            for number, answer in zip(tasks, answers, strict=True):
-                if answer.error is None:
+            for number, response in zip(tasks, responses, strict=True):
+                if response.error is None:
                     self._record(
-                        Accepted(number=number, work=work, key=answer.key, asked_s=asked_s, accepted_s=now_s), file
+                        AcceptedSubmit(number=number, work=work, key=response.key, asked_s=asked_s, accepted_s=now_s),
+                        file,
                     )
-                elif (work, answer.code) not in SKIPPED:
-                    raise Unavailable(f"the backlog could not be submitted: {answer.error}")
+                elif (work, response.code) not in SKIPPED:
+                    raise Unavailable(f"the backlog could not be submitted: {response.error}")
 
     def start(self) -> None:
         self._thread.start()
@@ -66,7 +67,7 @@ class Submitter:
         self._thread.join(timeout_s)
         is_answered = not self._thread.is_alive()
         self._giving_up.set()
-        self._thread.join(2 * ATTEMPT_S)
+        self._thread.join(2 * ATTEMPT_TIMEOUT_S)
         self._cancels.shutdown(cancel_futures=True)
         self._client.close()
         return is_answered
@@ -78,60 +79,60 @@ class Submitter:
             while not self._stopping.wait(max(0.0, next_s - time.monotonic())):
                 number += 1
                 # After an outage, catch up by at most one second.
-                next_s = max(next_s + 1 / RATE_S, time.monotonic() - 1.0)
+                next_s = max(next_s + 1 / TASKS_PER_S, time.monotonic() - 1.0)
                 work, task = self._draw(number)
                 try:
                     accepted = self._submit(number, work, task)
                 except Exception as error:  # any error must stop the run, which is pointless without submits
-                    self.is_yours_refused = work is Work.YOURS
+                    self.is_user_task_refused = work is TaskType.USER_HANDLER
                     self.refused = f"submit {number} of {task.handler!r} was refused: {error}"
                     return
                 if accepted is None:
                     continue
-                if work is Work.CANCELLED:
+                if work is TaskType.CANCELLED:
                     self._cancels.submit(self._cancel, accepted.key)
                 self._record(accepted, file)
 
-    def _record(self, accepted: Accepted, file: TextIO) -> None:
+    def _record(self, accepted: AcceptedSubmit, file: TextIO) -> None:
         file.write(json.dumps(asdict(accepted) | {"work": accepted.work.value}) + "\n")
         file.flush()
         self.accepted.append(accepted)
 
-    def _submit(self, number: int, work: Work, task: NewTask) -> Accepted | None:
+    def _submit(self, number: int, work: TaskType, task: NewTask) -> AcceptedSubmit | None:
         """Repeat a submit until it is answered. Return None if it is skipped or the run ends. Raises `Refused`."""
         asked_s = time.time()
         while not self._giving_up.is_set():
-            answer = self._ask(task)
-            if answer.error is None:
-                return Accepted(
+            response = self._submit_once(task)
+            if response.error is None:
+                return AcceptedSubmit(
                     number=number,
                     work=work,
-                    key=answer.key,
+                    key=response.key,
                     asked_s=asked_s,
                     accepted_s=time.time(),
                     delay_s=task.delay_s,
                     unique=task.unique,
                     order_key=task.order_key,
                 )
-            if (work, answer.code) in SKIPPED:
+            if (work, response.code) in SKIPPED:
                 return None
-            if answer.code not in ("unavailable", "resource-exhausted"):
-                raise Refused(answer.error)
-            task = replace(task, key=answer.key or task.key)
-            self._giving_up.wait(answer.retry_after_s or AGAIN_S)
+            if response.code not in ("unavailable", "resource-exhausted"):
+                raise Refused(response.error)
+            task = replace(task, key=response.key or task.key)
+            self._giving_up.wait(response.retry_after_s or RETRY_S)
         return None
 
     def _cancel(self, key: int) -> None:
         """Cancel a task, and record its key only if the cluster confirms that it never started."""
         with suppress(Unavailable):
-            (answer,) = self._client.cancel([key], timeout_s=ATTEMPT_S)
-            if has_never_run(answer):
+            (response,) = self._client.cancel([key], timeout_s=ATTEMPT_TIMEOUT_S)
+            if has_never_run(response):
                 self.cancelled.add(key)
 
-    def _ask(self, task: NewTask) -> Submitted:
+    def _submit_once(self, task: NewTask) -> Submitted:
         try:
-            (answer,) = self._client.submit_tasks([task])
-            return answer
+            (response,) = self._client.submit_tasks([task])
+            return response
         except Exhausted as error:
             return Submitted(key=0, error=str(error), code="resource-exhausted", retry_after_s=error.retry_after_s)
         except Unavailable as error:

@@ -8,32 +8,35 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
-from quorate.cluster.chaos.checking.history import Effect, Work
+from quorate.cluster.chaos.checking.history import Effect, TaskType
 from quorate.cluster.chaos.load.bank import ACCOUNTS
 from quorate.cluster.values.task import NewTask
 from quorate.executor import encode_arguments
 
 HANDLERS = "quorate.cluster.chaos.load.handlers"  # not imported here, because that would register the handlers
-BANK = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
-SPECIAL = "QUORATE_CHAOS_SPECIAL"  # set in the environment of the one node that has the handler `chaos_special`
-SHARES = {
-    Work.AT_LEAST_ONCE: 40,
-    Work.EXACTLY_ONCE: 25,
-    Work.AT_MOST_ONCE: 10,
-    Work.SLOW: 8,
-    Work.UNIQUE: 15,
-    Work.DELAYED: 10,
-    Work.CANCELLED: 3,
-    Work.LIMITED: 5,
-    Work.BACKLOGGED: 4,  # slightly more than its rate limit allows
-    Work.SPECIAL: 8,
-    Work.SEQUENCED: 8,
-    Work.YOURS: 20,  # only if the user gave a handler
+BANK_VARIABLE = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
+SPECIAL_VARIABLE = (
+    "QUORATE_CHAOS_SPECIAL"  # set in the environment of the one node that has the handler `chaos_special`
+)
+WEIGHTS = {
+    TaskType.AT_LEAST_ONCE: 40,
+    TaskType.EXACTLY_ONCE: 25,
+    TaskType.AT_MOST_ONCE: 10,
+    TaskType.SLOW: 8,
+    TaskType.UNIQUE: 15,
+    TaskType.DELAYED: 10,
+    TaskType.CANCELLED: 3,
+    TaskType.LIMITED: 5,
+    TaskType.BACKLOGGED: 4,  # slightly more than its rate limit allows
+    TaskType.SPECIAL: 8,
+    TaskType.ORDER_KEY: 8,
+    TaskType.USER_HANDLER: 20,  # only if the user gave a handler
 }
 DELAY_S = (0.5, 5.0)
 CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
 LIMIT, LIMITED_S = 2, 0.1  # the concurrency limit, and the duration of each limited task
-ORDER_KEYS, SEQUENCED_S, FAILING_SHARE = 4, 0.05, 0.1  # and the share of these tasks that fail their first attempt
+ORDER_KEYS, ORDERED_TASK_S = 4, 0.05  # the number of order keys, and the duration of each task that has one
+FAILING_SHARE = 0.1  # the fraction of tasks with an order key that fail their first attempt
 BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
 # Some special tasks are too large to travel with a loan. They also fill the log, so the backlog gets copied forward.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
@@ -42,57 +45,57 @@ SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # task durations, and the fracti
 SLOW_S = (10.0, 20.0)  # a silent node's tasks are taken over after 11 s or more
 
 
-def draw_task(seed: int, number: int, effects: Path, own_handler: str = "") -> tuple[Work, NewTask]:
+def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> tuple[TaskType, NewTask]:
     """Return the task with this sequence number, which is always the same for the same seed."""
     rng = random.Random(f"{seed} {number}")
-    works = [work for work in SHARES if own_handler or work is not Work.YOURS]
-    (work,) = rng.choices(works, [SHARES[one] for one in works])
+    task_types = [work for work in WEIGHTS if user_handler or work is not TaskType.USER_HANDLER]
+    (work,) = rng.choices(task_types, [WEIGHTS[task_type] for task_type in task_types])
     work_s = LONG_S if rng.random() < LONG_SHARE else SHORT_S
     match work:
-        case Work.YOURS:
-            return work, NewTask(handler=own_handler, arguments=encode_arguments((number,), {}))
-        case Work.EXACTLY_ONCE:
+        case TaskType.USER_HANDLER:
+            return work, NewTask(handler=user_handler, arguments=encode_arguments((number,), {}))
+        case TaskType.EXACTLY_ONCE:
             source, target = rng.sample(range(ACCOUNTS), 2)
-            order = (number, source, target, rng.randrange(1, 1000), work_s)
-            return work, NewTask(handler="chaos_transfer", arguments=encode_arguments(order, {}))
-        case Work.SLOW:
+            transfer = (number, source, target, rng.randrange(1, 1000), work_s)
+            return work, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
+        case TaskType.SLOW:
             slow = (str(effects), work.value, number, round(rng.uniform(*SLOW_S), 3))
             return work, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))
-        case Work.BACKLOGGED:
+        case TaskType.BACKLOGGED:
             return work, backlog_task(number, effects)
-        case Work.SPECIAL:
+        case TaskType.SPECIAL:
             special = (str(effects), work.value, number, work_s)
             padding = {"padding": bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)}
             return work, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
-        case Work.SEQUENCED:
-            step = encode_arguments((str(effects), number, SEQUENCED_S, rng.random() < FAILING_SHARE), {})
+        case TaskType.ORDER_KEY:
+            step = encode_arguments((str(effects), number, ORDERED_TASK_S, rng.random() < FAILING_SHARE), {})
             name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
             return work, NewTask(handler=name, arguments=step, order_key=order_key)
-        case Work.LIMITED:
+        case TaskType.LIMITED:
             limited = (str(effects), work.value, number, LIMITED_S)
             return work, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))
-    name = "chaos_at_most_once" if work is Work.AT_MOST_ONCE else "chaos_append"
+    name = "chaos_at_most_once" if work is TaskType.AT_MOST_ONCE else "chaos_append"
     arguments = encode_arguments((str(effects), work.value, number, work_s), {})
-    if work is Work.UNIQUE:
-        submits = number * SHARES[Work.UNIQUE] // 100
+    if work is TaskType.UNIQUE:
+        submits = number * WEIGHTS[TaskType.UNIQUE] // 100
         return work, NewTask(
             handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
         )
-    delay_s = {Work.DELAYED: round(rng.uniform(*DELAY_S), 3), Work.CANCELLED: CANCEL_S}.get(work, 0.0)
+    delay_s = {TaskType.DELAYED: round(rng.uniform(*DELAY_S), 3), TaskType.CANCELLED: CANCEL_S}.get(work, 0.0)
     return work, NewTask(handler=name, arguments=arguments, delay_s=delay_s)
 
 
 def backlog_task(number: int, effects: Path) -> NewTask:
     """Return a task of the rate-limited handler."""
-    arguments = (str(effects), Work.BACKLOGGED.value, number, 0.0)
+    arguments = (str(effects), TaskType.BACKLOGGED.value, number, 0.0)
     return NewTask(handler="chaos_backlogged", arguments=encode_arguments(arguments, {}))
 
 
 def read_effects(path: Path) -> list[Effect]:
     if not path.exists():
         return []
-    words = (line.split() for line in path.read_text(encoding="utf-8").splitlines())
+    rows = (line.split() for line in path.read_text(encoding="utf-8").splitlines())
     return [
-        Effect(at_s=float(at), key=int(key), number=int(number), work=Work(work), began_s=float(*began))
-        for at, key, number, work, *began in words
+        Effect(at_s=float(at), key=int(key), number=int(number), work=TaskType(work), began_s=float(*began))
+        for at, key, number, work, *began in rows
     ]

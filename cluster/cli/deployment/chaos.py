@@ -23,9 +23,9 @@ from quorate.cluster.values.errors import QuorateError, Refused, SettingsError
 from quorate.executor import Guarantee
 
 if TYPE_CHECKING:
-    from quorate.cluster.chaos.run import Order
+    from quorate.cluster.chaos.run import RunConfig
 
-EXIT_BROKEN = 1
+EXIT_VIOLATION = 1
 EXIT_NOT_RUN = 2
 SEEDS = 1_000_000  # keeps seeds short enough to retype
 
@@ -107,16 +107,16 @@ def chaos(
     an invariant was violated, or 2 if the test could not run.
     """
     # Imported late, because a machine that only submits tasks may lack the node's dependencies.
-    from quorate.cluster.chaos.folder import write_story
-    from quorate.cluster.chaos.run import Order, run_chaos
+    from quorate.cluster.chaos.report_files import write_report
+    from quorate.cluster.chaos.result import RunResult
+    from quorate.cluster.chaos.run import RunConfig, run_chaos
     from quorate.cluster.chaos.run_log import add_run, read_runs, require_writable, summary_of
-    from quorate.cluster.chaos.verdict import Verdict
 
     if summary is not None:
         with one_sentence():
             echo(summary_of(read_runs(summary)))
         return
-    order = Order(
+    run_config = RunConfig(
         seed=secrets.randbelow(SEEDS) if seed is None else seed,
         length_s=60 * minutes,
         nodes=nodes,
@@ -129,55 +129,57 @@ def chaos(
         only=tuple(word.strip().lower() for word in faults.split(",") if word.strip()),
     )
     with one_sentence():
-        order.kinds()
+        run_config.kinds()
     if plan:
-        _print_plan(order, json)
+        _print_plan(run_config, json)
         return
     with one_sentence():
         if log is not None:
             require_writable(log)
-        order = _completed(order, acks)
+        run_config = _with_user_options(run_config, acks)
         folder = _folder(keep)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # a cancelled CI job must stop the cluster too
-    echo(f"seed {order.seed}; working directory {folder}", err=True)
+    echo(f"seed {run_config.seed}; working directory {folder}", err=True)
     try:
-        verdict = Verdict(order=order, history=run_chaos(order, folder, lambda line: echo(line, err=True)))
-        page = write_story(folder, verdict)
+        result = RunResult(
+            run_config=run_config, history=run_chaos(run_config, folder, lambda line: echo(line, err=True))
+        )
+        page = write_report(folder, result)
         if log is not None:
-            add_run(log, verdict)
+            add_run(log, result)
     except (KeyboardInterrupt, Refused) as error:  # the folder holds nothing that explains these
         if keep is None:
             shutil.rmtree(folder, ignore_errors=True)
         raise ending(str(error) or "interrupted", EXIT_NOT_RUN) from None
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
         raise ending(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
-    echo(json_text.dumps(verdict.as_json()) if json else verdict.as_text())
-    if verdict.is_kept:  # otherwise the topics and ledgers are kept as evidence
+    echo(json_text.dumps(result.as_json()) if json else result.as_text())
+    if result.has_passed:  # otherwise the topics and ledgers are kept as evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
-    if keep or not verdict.is_kept:
+    if keep or not result.has_passed:
         echo(f"report: {page}", err=True)
-    raise typer.Exit(0 if verdict.is_kept else EXIT_BROKEN)
+    raise typer.Exit(0 if result.has_passed else EXIT_VIOLATION)
 
 
-def _completed(order: Order, acks: Acks | None) -> Order:
-    """Validate the options, and add the user's config file and handler to `order`. Raises `SettingsError`."""
-    from quorate.cluster.chaos.own_parts import own_handler, own_settings
+def _with_user_options(run_config: RunConfig, acks: Acks | None) -> RunConfig:
+    """Validate the options, and add the user's config file and handler to `run_config`. Raises `SettingsError`."""
+    from quorate.cluster.chaos.user_config import load_user_handler, load_user_settings
 
-    if order.brokers == 2:
+    if run_config.brokers == 2:
         raise SettingsError("--brokers 2 cannot tolerate the loss of a broker: give 1, or at least 3")
-    if order.task and not order.module:
+    if run_config.task and not run_config.module:
         raise SettingsError("--task needs --handlers: give the module that declares the handler")
-    if order.witness and not order.module:
+    if run_config.witness and not run_config.module:
         raise SettingsError("--witness needs --handlers: give the module with the handler whose effects it shows")
-    settings, left_out = own_settings(order.config) if order.config else (order.settings, [])
-    if left_out:
-        echo(f"ignored in {order.config}, because the test uses its own cluster: {', '.join(left_out)}", err=True)
-    order = replace(order, settings=replace(settings, acks=acks.value) if acks else settings)
-    if not order.module:
-        return order
+    settings, ignored = load_user_settings(run_config.config) if run_config.config else (run_config.settings, [])
+    if ignored:
+        echo(f"ignored in {run_config.config}, because the test uses its own cluster: {', '.join(ignored)}", err=True)
+    run_config = replace(run_config, settings=replace(settings, acks=acks.value) if acks else settings)
+    if not run_config.module:
+        return run_config
     look_here_too()
-    handler = own_handler(order.module, order.task)
-    return replace(order, task=handler.name, guarantee=handler.guarantee or Guarantee(settings.guarantee))
+    handler = load_user_handler(run_config.module, run_config.task)
+    return replace(run_config, task=handler.name, guarantee=handler.guarantee or Guarantee(settings.guarantee))
 
 
 def _folder(keep: Path | None) -> Path:
@@ -195,23 +197,23 @@ def _folder(keep: Path | None) -> Path:
     return folder
 
 
-def _print_plan(order: Order, as_json: bool) -> None:
-    names = [f"node{place + 1}" for place in range(order.nodes)]
+def _print_plan(run_config: RunConfig, as_json: bool) -> None:
+    names = [f"node{index + 1}" for index in range(run_config.nodes)]
     planned = [
         {
-            "at_s": one.at_s,
-            "kind": one.kind,
-            "lasts_s": one.lasts_s,
-            "nodes": [names[place] for place in one.places],
-            "maintenance": one.maintenance,
+            "at_s": fault.at_s,
+            "kind": fault.kind,
+            "lasts_s": fault.lasts_s,
+            "nodes": [names[index] for index in fault.places],
+            "maintenance": fault.maintenance,
         }
-        for one in order.plan()
+        for fault in run_config.plan()
     ]
     if as_json:
-        echo(json_text.dumps({"seed": order.seed, "faults": planned}))
+        echo(json_text.dumps({"seed": run_config.seed, "faults": planned}))
         return
-    echo(f"seed {order.seed}")
-    for one in order.plan():
-        hit = ", ".join(names[place] for place in one.places)
-        meanwhile = f"  while {one.maintenance}" if one.maintenance else ""
-        echo(f"{one.at_s:7.1f} s  {one.kind:<38} for {one.lasts_s:4.1f} s  {hit}{meanwhile}")
+    echo(f"seed {run_config.seed}")
+    for fault in run_config.plan():
+        targets = ", ".join(names[index] for index in fault.places)
+        meanwhile = f"  while {fault.maintenance}" if fault.maintenance else ""
+        echo(f"{fault.at_s:7.1f} s  {fault.kind:<38} for {fault.lasts_s:4.1f} s  {targets}{meanwhile}")

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from quorate.cluster.chaos.checking.history import Transfer
-from quorate.cluster.chaos.load.bank import connect, open_bank, read_bank, shown, transfer
+from quorate.cluster.chaos.load.bank import connect, open_bank, read_bank, transfer, without_password
 from quorate.cluster.values.errors import SettingsError
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
@@ -57,5 +57,6 @@ def test_a_server_that_cannot_be_used_is_said_without_its_password(url: str, tmp
 
 def test_the_command_that_repeats_a_run_shows_no_password() -> None:
     assert (
-        shown("postgresql://ann:hush@db:5433/shop?host=/run&password=hush") == "postgresql://ann@db:5433/shop?host=/run"
+        without_password("postgresql://ann:hush@db:5433/shop?host=/run&password=hush")
+        == "postgresql://ann@db:5433/shop?host=/run"
     )

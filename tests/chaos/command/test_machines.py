@@ -56,7 +56,7 @@ def test_a_clock_is_set_while_its_process_runs(tmp_path: Path) -> None:
         machines.set_clock("node2", 7.0)
         machines.set_clock("node1", -5.0)
         assert ask() == pytest.approx([-5.0, -5.0], abs=0.01)
-        machines.set_clock("node1", gains=100.0)
+        machines.set_clock("node1", drift=100.0)
         first, second = ask()
         assert 0 < first < second
         machines.set_clock("node1")

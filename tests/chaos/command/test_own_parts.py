@@ -3,15 +3,15 @@
 import pytest
 
 from quorate.cluster.chaos.load.workload import HANDLERS
-from quorate.cluster.chaos.own_parts import environment_of, own_handler, own_settings
+from quorate.cluster.chaos.user_config import environment_of, load_user_handler, load_user_settings
 from quorate.cluster.values.errors import SettingsError
 
 pytestmark = pytest.mark.integration
 
 
 def test_the_guarantee_is_the_handlers_own():
-    assert own_handler(HANDLERS, "chaos_at_most_once").guarantee == "at-most-once"
-    assert own_handler(HANDLERS, "chaos_append").guarantee == "at-least-once"
+    assert load_user_handler(HANDLERS, "chaos_at_most_once").guarantee == "at-most-once"
+    assert load_user_handler(HANDLERS, "chaos_append").guarantee == "at-least-once"
 
 
 def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
@@ -21,7 +21,7 @@ def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
         "def pay(number): pass\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    assert own_handler("paying", "").name == "pay"
+    assert load_user_handler("paying", "").name == "pay"
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
 )
 def test_a_handler_is_never_guessed(module, name, said):
     with pytest.raises(SettingsError, match=said):
-        own_handler(module, name)
+        load_user_handler(module, name)
 
 
 def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_path):
@@ -44,7 +44,7 @@ def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_pa
         'peers = ["real:7000"]\ndata-dir = "/real"\ninsecure = true\nsync = "interval"\nworkers = 3\n'
         '[kafka]\n"sasl.password" = "real"\n'
     )
-    settings, left_out = own_settings(file)
+    settings, left_out = load_user_settings(file)
     assert left_out == ["data_dir", "insecure", "kafka", "peers"]
     assert environment_of(settings).items() >= {("QUORATE_SYNC", "interval"), ("QUORATE_WORKERS", "3")}
     assert "real" not in f"{settings} {settings.kafka_properties}"
@@ -57,4 +57,4 @@ def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_pa
 def test_a_wrong_setting_is_named_before_anything_starts(tmp_path, line, said):
     (tmp_path / "node.toml").write_text(line)
     with pytest.raises(SettingsError, match=said):
-        own_settings(tmp_path / "node.toml")
+        load_user_settings(tmp_path / "node.toml")

@@ -6,8 +6,8 @@ import pytest
 
 from quorate.cluster.chaos.injection.plan import Maintenance
 from quorate.cluster.chaos.load.submitter import Submitter
-from quorate.cluster.chaos.run import Order, _strike
-from quorate.cluster.chaos.site import Site
+from quorate.cluster.chaos.run import RunConfig, _inject_faults
+from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
@@ -18,35 +18,35 @@ def test_a_node_that_ends_late_of_its_lack_of_memory_is_started_again_and_no_oth
     """In seed 70173 it ended two faults later, while a rolling restart waited for it."""
     cluster = LocalCluster(tmp_path, 1, kafka=kafka, prefix=topic_prefix)
     cluster.up()
-    site = Site(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
+    sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
     try:
-        site.limit_memory("node1")
+        sandbox.limit_memory("node1")
         cluster.kill("node1")
-        assert site.await_whole(time.monotonic() + 60) == []
+        assert sandbox.await_ready(time.monotonic() + 60) == []
 
         cluster.kill("node1")
-        site.start_excused()
-        assert list(site.ended()) == ["node1"]
-        assert site.await_whole(time.monotonic()) == ["node1 (no answer)"]
+        sandbox.restart_expected_exits()
+        assert list(sandbox.exited_nodes()) == ["node1"]
+        assert sandbox.await_ready(time.monotonic()) == ["node1 (no answer)"]
     finally:
-        site.close()
+        sandbox.close()
         cluster.down()
 
 
 def test_no_fault_follows_a_maintenance_that_left_another_group(kafka, topic_prefix, tmp_path):
     """Seed 985417 went on with a group of one, and wiped its disk."""
-    orders = (Order(seed=seed, length_s=15.0, only=("kill a worker",)) for seed in range(100))
-    order = next(one for one in orders if one.plan()[0].maintenance is Maintenance.MEMBERS and len(one.plan()) > 1)
+    orders = (RunConfig(seed=seed, length_s=15.0, only=("kill a worker",)) for seed in range(100))
+    run_config = next(one for one in orders if one.plan()[0].maintenance is Maintenance.MEMBERS and len(one.plan()) > 1)
     cluster = LocalCluster(tmp_path, 3, kafka=kafka, prefix=topic_prefix, workers=1)
     cluster.up()
-    site = Site(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
+    sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
     try:
-        with Client(site.addresses, timeout_s=60) as client:
-            client.remove_member(site.peers[site.names[order.plan()[0].maintained - 1]])
+        with Client(sandbox.addresses, timeout_s=60) as client:
+            client.remove_member(sandbox.peers[sandbox.names[run_config.plan()[0].maintained - 1]])
 
-        [struck] = _strike(order, site, Submitter(site.addresses, None, tmp_path / "submits"), print)
+        [struck] = _inject_faults(run_config, sandbox, Submitter(sandbox.addresses, None, tmp_path / "submits"), print)
 
         assert "the members are" in struck.trouble
     finally:
-        site.close()
+        sandbox.close()
         cluster.down()

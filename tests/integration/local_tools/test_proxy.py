@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.cluster.chaos.injection.network import PROXY_HOST, Direction, Network
-from quorate.cluster.chaos.injection.proxy import SENT_AGAIN_S, Proxy, Rule, source_in_hello
+from quorate.cluster.chaos.injection.proxy import RETRANSMIT_S, Proxy, Rule, source_in_hello
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus.transport.frames import FrameWriter
 from quorate.consensus.transport.handshake import Hello, Identity, encode_handshake
@@ -220,7 +220,7 @@ def test_what_is_lost_comes_when_it_was_sent_again(world: World) -> None:
     began = time.monotonic()
     near.sendall(b"lost")
     expect(far, b"lost")
-    assert time.monotonic() - began >= SENT_AGAIN_S
+    assert time.monotonic() - began >= RETRANSMIT_S
 
 
 def test_bandwidth_is_a_bound(world: World) -> None:
@@ -292,7 +292,7 @@ def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Direc
         }
 
         # When some ways of it are cut
-        network.strike(["a"], cut, Rule(cut=True))
+        network.disrupt(["a"], cut, Rule(cut=True))
         for sender, _ in ends.values():
             sender.sendall(b"word")
 

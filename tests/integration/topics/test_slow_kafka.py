@@ -25,7 +25,7 @@ def ways(kafka_parts, tmp_path_factory):
     try:
         ensure_topics(broker.start(), [TOPIC], timeout_s=WITHIN_S)
         with Network({"node": peer}, {"node": [far]}) as network:
-            network.strike(["node"], Direction.FROM_KAFKA, Rule(delay_s=0.6))
+            network.disrupt(["node"], Direction.FROM_KAFKA, Rule(delay_s=0.6))
             yield broker.bootstrap, far
     finally:
         broker.stop()

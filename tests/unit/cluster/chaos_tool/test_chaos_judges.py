@@ -6,33 +6,39 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.chaos.checking.history import Accepted, Effect, History, OffsetSample, Struck, Transfer, Work
-from quorate.cluster.chaos.checking.judges import (
-    OFFSETS,
-    OWN,
-    PROMISES,
-    has_never_run,
-    judge,
-    lost_with_brokers,
-    recoveries,
-    released_backlog,
+from quorate.cluster.chaos.checking.history import (
+    AcceptedSubmit,
+    Effect,
+    History,
+    InjectedFault,
+    OffsetSample,
+    TaskType,
+    Transfer,
 )
+from quorate.cluster.chaos.checking.invariants import (
+    INVARIANTS,
+    OFFSETS_INVARIANT,
+    USER_HANDLER_INVARIANT,
+    check_invariants,
+)
+from quorate.cluster.chaos.checking.measurements import lost_with_brokers, recovery_times, released_backlog
+from quorate.cluster.chaos.checking.queries import has_never_run
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
 
 pytestmark = pytest.mark.unit
 
 
-def accepted(key: int, work: Work, at_s: float = 10.0, **more: object) -> Accepted:
-    return Accepted(number=key, work=work, key=key, asked_s=at_s, accepted_s=at_s + 0.01, **more)
+def accepted(key: int, work: TaskType, at_s: float = 10.0, **more: object) -> AcceptedSubmit:
+    return AcceptedSubmit(number=key, work=work, key=key, asked_s=at_s, accepted_s=at_s + 0.01, **more)
 
 
-def effect(key: int, work: Work, at_s: float = 10.1, number: int | None = None) -> Effect:
+def effect(key: int, work: TaskType, at_s: float = 10.1, number: int | None = None) -> Effect:
     return Effect(number=key if number is None else number, work=work, key=key, at_s=at_s)
 
 
 def limited(key: int, began_s: float, at_s: float) -> Effect:
-    return replace(effect(key, Work.LIMITED, at_s), began_s=began_s)
+    return replace(effect(key, TaskType.LIMITED, at_s), began_s=began_s)
 
 
 def transfer(key: int, cents: int = 7) -> Transfer:
@@ -41,35 +47,35 @@ def transfer(key: int, cents: int = 7) -> Transfer:
 
 GOOD = History(
     accepted=[
-        accepted(1, Work.AT_LEAST_ONCE),
-        accepted(2, Work.EXACTLY_ONCE),
-        accepted(3, Work.AT_MOST_ONCE),
-        accepted(4, Work.AT_MOST_ONCE),
-        accepted(5, Work.UNIQUE, unique="v"),
-        accepted(5, Work.UNIQUE, 11.0, unique="v"),
-        accepted(6, Work.DELAYED, delay_s=3.0),
-        accepted(7, Work.YOURS),
-        accepted(8, Work.YOURS),
-        accepted(9, Work.SLOW),
-        accepted(10, Work.CANCELLED, delay_s=3.0),
-        accepted(11, Work.CANCELLED, delay_s=2.0),  # it was too late, or nobody knows
-        accepted(12, Work.LIMITED),
-        accepted(13, Work.LIMITED),
+        accepted(1, TaskType.AT_LEAST_ONCE),
+        accepted(2, TaskType.EXACTLY_ONCE),
+        accepted(3, TaskType.AT_MOST_ONCE),
+        accepted(4, TaskType.AT_MOST_ONCE),
+        accepted(5, TaskType.UNIQUE, unique="v"),
+        accepted(5, TaskType.UNIQUE, 11.0, unique="v"),
+        accepted(6, TaskType.DELAYED, delay_s=3.0),
+        accepted(7, TaskType.USER_HANDLER),
+        accepted(8, TaskType.USER_HANDLER),
+        accepted(9, TaskType.SLOW),
+        accepted(10, TaskType.CANCELLED, delay_s=3.0),
+        accepted(11, TaskType.CANCELLED, delay_s=2.0),  # it was too late, or nobody knows
+        accepted(12, TaskType.LIMITED),
+        accepted(13, TaskType.LIMITED),
     ],
     effects=[
-        effect(1, Work.AT_LEAST_ONCE),
-        effect(1, Work.AT_LEAST_ONCE),  # a second run is allowed
-        effect(3, Work.AT_MOST_ONCE),
-        effect(5, Work.UNIQUE),
-        effect(6, Work.DELAYED, 13.0),
-        effect(9, Work.SLOW, 22.0),
-        effect(11, Work.CANCELLED, 12.1),
+        effect(1, TaskType.AT_LEAST_ONCE),
+        effect(1, TaskType.AT_LEAST_ONCE),  # a second run is allowed
+        effect(3, TaskType.AT_MOST_ONCE),
+        effect(5, TaskType.UNIQUE),
+        effect(6, TaskType.DELAYED, 13.0),
+        effect(9, TaskType.SLOW, 22.0),
+        effect(11, TaskType.CANCELLED, 12.1),
         limited(12, 10.01, 10.05),
         limited(13, 10.05, 10.1),
-        *(effect(20 + second, Work.SCHEDULED, number=4000 + 1000 * second) for second in range(3)),
-        effect(30, Work.ORDERED, number=1),
-        effect(31, Work.ORDERED, number=3),
-        effect(99, Work.AT_LEAST_ONCE),  # of a submit that was never answered
+        *(effect(20 + second, TaskType.SCHEDULED, number=4000 + 1000 * second) for second in range(3)),
+        effect(30, TaskType.OUTBOX, number=1),
+        effect(31, TaskType.OUTBOX, number=3),
+        effect(99, TaskType.AT_LEAST_ONCE),  # of a submit that was never answered
     ],
     transfers=[transfer(2)],
     balances={0: 93, 1: 107},
@@ -85,16 +91,22 @@ GOOD = History(
 
 
 def test_a_good_history_breaks_no_promise() -> None:
-    assert judge(GOOD) == {promise: [] for promise in PROMISES if promise not in (OWN, OFFSETS)}
+    assert check_invariants(GOOD) == {
+        promise: [] for promise in INVARIANTS if promise not in (USER_HANDLER_INVARIANT, OFFSETS_INVARIANT)
+    }
     samples = [OffsetSample(began_s=11.0, ended_s=11.1, open_keys={6, 9})]
-    assert judge(replace(GOOD, witnessed={7: 2, 8: 3}, offset_samples=samples)) == {promise: [] for promise in PROMISES}
+    assert check_invariants(replace(GOOD, witnessed={7: 2, 8: 3}, offset_samples=samples)) == {
+        promise: [] for promise in INVARIANTS
+    }
 
 
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
-    [lost] = judge(replace(GOOD, witnessed={8: 1}))[OWN]
-    assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.what
-    [doubled] = judge(replace(GOOD, witnessed={7: 2}, own_guarantee=Guarantee.AT_MOST_ONCE))[OWN]
-    assert "your at-most-once task 7 (submit 7) took effect 2 times" in doubled.what
+    [lost] = check_invariants(replace(GOOD, witnessed={8: 1}))[USER_HANDLER_INVARIANT]
+    assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.message
+    [doubled] = check_invariants(replace(GOOD, witnessed={7: 2}, user_guarantee=Guarantee.AT_MOST_ONCE))[
+        USER_HANDLER_INVARIANT
+    ]
+    assert "your at-most-once task 7 (submit 7) took effect 2 times" in doubled.message
 
 
 @pytest.mark.parametrize(
@@ -108,10 +120,10 @@ def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
     ids=["in order", "overtaken", "overlapping", "repeated late"],
 )
 def test_runs_with_one_order_key_must_follow_each_other(runs: list[tuple[int, int, int]], violations: int) -> None:
-    submits = [accepted(key, Work.SEQUENCED, order_key=name) for key, name in {41: "a", 42: "a", 43: "b"}.items()]
-    effects = [replace(effect(key, Work.SEQUENCED, end_s), began_s=start_s) for key, start_s, end_s in runs]
+    submits = [accepted(key, TaskType.ORDER_KEY, order_key=name) for key, name in {41: "a", 42: "a", 43: "b"}.items()]
+    effects = [replace(effect(key, TaskType.ORDER_KEY, end_s), began_s=start_s) for key, start_s, end_s in runs]
     history = replace(GOOD, accepted=submits, effects=effects)
-    assert len(judge(history)["tasks with one order key run in order"]) == violations
+    assert len(check_invariants(history)["tasks with one order key run in order"]) == violations
 
 
 def without(key: int) -> list[Effect]:
@@ -137,12 +149,12 @@ def without(key: int) -> list[Effect]:
         (replace(GOOD, balances={0: 93, 1: 106}), "the sum of all accounts holds", "is 199 cents, but was 200"),
         (replace(GOOD, balances={0: 92, 1: 108}), "the sum of all accounts holds", "account 0 has 92 cents"),
         (
-            replace(GOOD, effects=[*GOOD.effects, effect(3, Work.AT_MOST_ONCE)]),
+            replace(GOOD, effects=[*GOOD.effects, effect(3, TaskType.AT_MOST_ONCE)]),
             "at-most-once tasks never run twice",
             "task 3 was started 2 times",
         ),
         (
-            replace(GOOD, effects=[*GOOD.effects, effect(9, Work.SLOW, 23.0)]),
+            replace(GOOD, effects=[*GOOD.effects, effect(9, TaskType.SLOW, 23.0)]),
             "exactly-once tasks whose check only looks have one effect",
             "task 9 took effect 2 times",
         ),
@@ -152,7 +164,7 @@ def without(key: int) -> list[Effect]:
                 "backlogged and lent exactly-once tasks have one effect",
                 f"{work.value} exactly-once task 40 took effect 2 times",
             )
-            for work in (Work.BACKLOGGED, Work.SPECIAL)
+            for work in (TaskType.BACKLOGGED, TaskType.SPECIAL)
         ),
         *(
             (
@@ -162,26 +174,26 @@ def without(key: int) -> list[Effect]:
                 "nothing that was accepted is lost",
                 f"task 40 ({work.value})",
             )
-            for work in (Work.BACKLOGGED, Work.SPECIAL)
+            for work in (TaskType.BACKLOGGED, TaskType.SPECIAL)
         ),
         (
             replace(
                 GOOD,
-                accepted=[*GOOD.accepted, accepted(30, Work.UNIQUE, unique="v")],
-                effects=[*GOOD.effects, effect(30, Work.UNIQUE)],
+                accepted=[*GOOD.accepted, accepted(30, TaskType.UNIQUE, unique="v")],
+                effects=[*GOOD.effects, effect(30, TaskType.UNIQUE)],
                 states={**GOOD.states, 30: TaskState.DONE},
             ),
             "a unique value is one task",
             "'v' created 2 tasks: [5, 30]",
         ),
         (
-            replace(GOOD, effects=[*GOOD.effects, effect(6, Work.DELAYED, 12.9)]),
+            replace(GOOD, effects=[*GOOD.effects, effect(6, TaskType.DELAYED, 12.9)]),
             "delayed tasks are never early",
             "task 6 ran 0.100 s too early",
         ),
         (replace(GOOD, effects=without(11)), "nothing that was accepted is lost", "task 11 "),
         (
-            replace(GOOD, effects=[*GOOD.effects, effect(10, Work.CANCELLED, 13.0)]),
+            replace(GOOD, effects=[*GOOD.effects, effect(10, TaskType.CANCELLED, 13.0)]),
             "what is cancelled does not run",
             "task 10 ran",
         ),
@@ -198,7 +210,7 @@ def without(key: int) -> list[Effect]:
         (replace(GOOD, fired=4), "a schedule fires once for each second", "fired 4 times, but 3 firings ran"),
         (replace(GOOD, fired=None), "a schedule fires once for each second", "could not be read"),
         (
-            replace(GOOD, effects=[*GOOD.effects, effect(22, Work.SCHEDULED, number=6000)]),
+            replace(GOOD, effects=[*GOOD.effects, effect(22, TaskType.SCHEDULED, number=6000)]),
             "a schedule fires once for each second",
             "ran 2 times for the firing at 6.000",
         ),
@@ -225,13 +237,14 @@ def without(key: int) -> list[Effect]:
             "submit 9 was",
         ),
         (
-            replace(GOOD, takes_tasks=False),
+            replace(GOOD, accepts_submits=False),
             "the cluster is whole and all tasks have ended",
             "a submit was still unanswered",
         ),
         (
             replace(
-                GOOD, faults=[Struck(kind="restart a node", names=("node1",), began_s=1, ended_s=2, trouble="no end")]
+                GOOD,
+                faults=[InjectedFault(kind="restart a node", names=("node1",), began_s=1, ended_s=2, trouble="no end")],
             ),
             "the cluster is whole and all tasks have ended",
             "restart a node (node1): no end",
@@ -239,17 +252,17 @@ def without(key: int) -> list[Effect]:
     ],
 )
 def test_a_judge_finds_its_fault_and_the_others_stay_silent(broken: History, promise: str, said: str) -> None:
-    found = {name: breaches for name, breaches in judge(broken).items() if breaches}
+    found = {name: violations for name, violations in check_invariants(broken).items() if violations}
     assert found.keys() == {promise}
-    assert said in " ".join(one.what for one in found[promise])
+    assert said in " ".join(one.message for one in found[promise])
 
 
 def test_a_delayed_task_may_be_early_by_what_two_clocks_were_wrong() -> None:
-    early = replace(GOOD, effects=[*without(6), effect(6, Work.DELAYED, 12.5)])
-    wrong = Struck(kind="set a clock", names=("node1",), began_s=11.0, ended_s=12.0, clock_off_s=0.3)
-    assert judge(replace(early, faults=[wrong]))["delayed tasks are never early"] == []
+    early = replace(GOOD, effects=[*without(6), effect(6, TaskType.DELAYED, 12.5)])
+    wrong = InjectedFault(kind="set a clock", names=("node1",), began_s=11.0, ended_s=12.0, clock_off_s=0.3)
+    assert check_invariants(replace(early, faults=[wrong]))["delayed tasks are never early"] == []
     for other in (replace(wrong, clock_off_s=0.2), replace(wrong, ended_s=9.0), replace(wrong, began_s=12.6)):
-        assert judge(replace(early, faults=[other]))["delayed tasks are never early"]
+        assert check_invariants(replace(early, faults=[other]))["delayed tasks are never early"]
 
 
 def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> None:
@@ -262,12 +275,12 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
         balances={0: 100, 1: 100},
         states=states,
     )
-    died = Struck(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=True)
-    found = judge(replace(broken, faults=[died]))
-    assert [one.keys for breaches in found.values() for one in breaches] == [(5,), (5,)]
+    died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=True)
+    found = check_invariants(replace(broken, faults=[died]))
+    assert [one.keys for violations in found.values() for one in violations] == [(5,), (5,)]
     assert lost_with_brokers(replace(broken, faults=[died])) == 4
     for other in (replace(died, may_lose=False), replace(died, began_s=11.5), replace(died, began_s=7.5)):
-        assert len(judge(replace(broken, faults=[other]))["nothing that was accepted is lost"]) == 5
+        assert len(check_invariants(replace(broken, faults=[other]))["nothing that was accepted is lost"]) == 5
 
 
 @pytest.mark.parametrize(
@@ -281,32 +294,32 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
     ],
 )
 def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(in_outbox, may_lose, is_excused):
-    died = Struck(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
+    died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
     history = replace(GOOD, committed={1, 3, 4}, in_outbox=in_outbox, faults=[died])
-    assert any(judge(history).values()) != is_excused
+    assert any(check_invariants(history).values()) != is_excused
     assert lost_with_brokers(history) == is_excused
 
 
 def test_a_task_of_yours_is_lost_when_the_cluster_knows_nothing_of_it() -> None:
     states = {key: state for key, state in GOOD.states.items() if key != 7}
-    assert judge(replace(GOOD, states=states))["nothing that was accepted is lost"]
+    assert check_invariants(replace(GOOD, states=states))["nothing that was accepted is lost"]
 
 
 def test_a_recovery_lasts_until_all_that_was_accepted_before_has_run() -> None:
-    fault = Struck(kind="kill a node", names=("node1",), began_s=9.0, ended_s=10.05)
-    late = replace(GOOD, effects=[*without(5), effect(5, Work.UNIQUE, 14.05)], faults=[fault])
-    assert recoveries(late) == [pytest.approx(4.0)]
-    assert recoveries(replace(late, faults=[replace(fault, ended_s=9.5)])) == [0.0]
+    fault = InjectedFault(kind="kill a node", names=("node1",), began_s=9.0, ended_s=10.05)
+    late = replace(GOOD, effects=[*without(5), effect(5, TaskType.UNIQUE, 14.05)], faults=[fault])
+    assert recovery_times(late) == [pytest.approx(4.0)]
+    assert recovery_times(replace(late, faults=[replace(fault, ended_s=9.5)])) == [0.0]
 
 
 def test_the_backlog_is_counted_at_its_release_and_is_no_part_of_a_recovery() -> None:
     history = History(
-        accepted=[accepted(key, Work.BACKLOGGED) for key in (1, 2)],
-        effects=[effect(1, Work.BACKLOGGED, 20.0), effect(2, Work.BACKLOGGED, 31.0)],
-        faults=[Struck(kind="kill a node", names=("node1",), began_s=11.0, ended_s=12.0)],
+        accepted=[accepted(key, TaskType.BACKLOGGED) for key in (1, 2)],
+        effects=[effect(1, TaskType.BACKLOGGED, 20.0), effect(2, TaskType.BACKLOGGED, 31.0)],
+        faults=[InjectedFault(kind="kill a node", names=("node1",), began_s=11.0, ended_s=12.0)],
         released_s=30.0,
     )
-    assert (released_backlog(history), recoveries(history)) == (1, [0.0])
+    assert (released_backlog(history), recovery_times(history)) == (1, [0.0])
 
 
 @pytest.mark.parametrize(
@@ -324,10 +337,10 @@ def test_only_what_had_not_begun_when_it_was_cancelled_has_never_run(answer: Can
 
 @pytest.mark.parametrize(("lasted_s", "is_broken"), [(9.0, False), (4.0, True)])
 def test_a_node_that_was_given_up_may_begin_what_was_cancelled_meanwhile(lasted_s: float, is_broken: bool) -> None:
-    ran = effect(10, Work.CANCELLED, 20.0)
-    fault = Struck(kind="fill the disk of a node", names=("node1",), began_s=20.5 - lasted_s, ended_s=20.5)
+    ran = effect(10, TaskType.CANCELLED, 20.0)
+    fault = InjectedFault(kind="fill the disk of a node", names=("node1",), began_s=20.5 - lasted_s, ended_s=20.5)
     history = replace(GOOD, effects=[*GOOD.effects, ran], faults=[fault])
-    assert bool(judge(history)["what is cancelled does not run"]) is is_broken
+    assert bool(check_invariants(history)["what is cancelled does not run"]) is is_broken
 
 
 @pytest.mark.parametrize(
@@ -343,5 +356,5 @@ def test_a_node_that_was_given_up_may_begin_what_was_cancelled_meanwhile(lasted_
 )
 def test_a_task_has_an_open_record_from_its_submit_until_its_effect(began_s, ended_s, open_keys, passed):
     sample = OffsetSample(began_s=began_s, ended_s=ended_s, open_keys=open_keys)
-    found = judge(replace(GOOD, offset_samples=[sample]))[OFFSETS]
+    found = check_invariants(replace(GOOD, offset_samples=[sample]))[OFFSETS_INVARIANT]
     assert [key for breach in found for key in breach.keys] == passed

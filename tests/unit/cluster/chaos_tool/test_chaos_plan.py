@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from quorate.cluster.chaos.injection.kinds import KINDS
 from quorate.cluster.chaos.injection.plan import Maintenance, Target, plan_faults
-from quorate.cluster.chaos.run import Order
+from quorate.cluster.chaos.run import RunConfig
 from quorate.cluster.cli.main import app
 
 pytestmark = pytest.mark.unit
@@ -65,7 +65,7 @@ def test_of_several_brokers_one_fails_over() -> None:
 
 
 def test_a_run_can_have_some_faults_only() -> None:
-    order = Order(seed=7, length_s=600, only=("pause", "the disk of a node"))
+    order = RunConfig(seed=7, length_s=600, only=("pause", "the disk of a node"))
     kinds = {one.kind for one in order.plan()}
     assert {"pause the leader", "rot the disk of a node"} <= kinds
     assert all("pause" in kind or "disk" in kind for kind in kinds)

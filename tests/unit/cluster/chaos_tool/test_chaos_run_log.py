@@ -8,23 +8,23 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from quorate.cluster.chaos.checking.history import Struck
-from quorate.cluster.chaos.run import Order
+from quorate.cluster.chaos.checking.history import InjectedFault
+from quorate.cluster.chaos.result import RunResult
+from quorate.cluster.chaos.run import RunConfig
 from quorate.cluster.chaos.run_log import add_run, read_runs, summary_of
-from quorate.cluster.chaos.verdict import Verdict
 from quorate.cluster.cli.main import app
 from tests.unit.cluster.chaos_tool.test_chaos_judges import GOOD
 
 pytestmark = pytest.mark.unit
 
-KILL = Struck(kind="kill a node", names=("node2",), began_s=9.0, ended_s=10.05)  # task 1 ran at 10.1
+KILL = InjectedFault(kind="kill a node", names=("node2",), began_s=9.0, ended_s=10.05)  # task 1 ran at 10.1
 RESET = replace(KILL, kind="reset all connections", ended_s=9.9)
 
 
 def test_runs_are_summed_by_kind_of_fault(tmp_path: Path) -> None:
-    order, log = Order(seed=7, length_s=1800), tmp_path / "runs.jsonl"
-    add_run(log, Verdict(order=order, history=replace(GOOD, faults=[KILL, RESET])))
-    add_run(log, Verdict(order=order, history=replace(GOOD, faults=[KILL])))
+    run_config, log = RunConfig(seed=7, length_s=1800), tmp_path / "runs.jsonl"
+    add_run(log, RunResult(run_config=run_config, history=replace(GOOD, faults=[KILL, RESET])))
+    add_run(log, RunResult(run_config=run_config, history=replace(GOOD, faults=[KILL])))
     first, *table = summary_of(read_runs(log)).splitlines()
     assert first == "2 runs, 1.0 hours of faults, 26 tasks. All invariants held."
     assert table[3:] == [
@@ -33,7 +33,10 @@ def test_runs_are_summed_by_kind_of_fault(tmp_path: Path) -> None:
         "| all | 3 | 0.1 s | 0.1 s | 0.1 s |",
     ]
 
-    add_run(log, Verdict(order=replace(order, seed=8), history=replace(GOOD, effects=[], missing_nodes=["node1"])))
+    add_run(
+        log,
+        RunResult(run_config=replace(run_config, seed=8), history=replace(GOOD, effects=[], missing_nodes=["node1"])),
+    )
     assert "No accepted task is lost (1 of 3 runs)" in summary_of(read_runs(log))
     assert "Seeds of the failed runs: 8." in summary_of(read_runs(log))
 

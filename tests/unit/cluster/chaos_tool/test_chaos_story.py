@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.chaos.checking.history import Struck
-from quorate.cluster.chaos.folder import write_story
-from quorate.cluster.chaos.run import Order
-from quorate.cluster.chaos.verdict import Verdict
+from quorate.cluster.chaos.checking.history import InjectedFault
+from quorate.cluster.chaos.report_files import write_report
+from quorate.cluster.chaos.result import RunResult
+from quorate.cluster.chaos.run import RunConfig
 from tests.unit.cluster.chaos_tool.test_chaos_judges import GOOD
 
 pytestmark = pytest.mark.unit
 
 NOON_S = datetime(2027, 1, 31, 12, 0, 0).timestamp()
-FAULT = Struck(kind="kill a node", names=("node2",), began_s=NOON_S + 1, ended_s=NOON_S + 3)
+FAULT = InjectedFault(kind="kill a node", names=("node2",), began_s=NOON_S + 1, ended_s=NOON_S + 3)
 
 
 class References(HTMLParser):
@@ -48,7 +48,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 def test_logs_and_faults_stand_in_the_order_of_their_time(folder: Path) -> None:
-    write_story(folder, Verdict(order=Order(seed=7, length_s=60), history=replace(GOOD, faults=[FAULT])))
+    write_report(folder, RunResult(run_config=RunConfig(seed=7, length_s=60), history=replace(GOOD, faults=[FAULT])))
     lines = (folder / "nodes.log").read_text().splitlines()
     words = ("serves", "first", "second", "node2) started", "third", "Traceback", "node2) ended", "last")
     assert [word for line, word in zip(lines, words, strict=True) if word in line] == list(words)
@@ -60,11 +60,13 @@ def test_the_page_loads_nothing_and_what_users_wrote_stays_text(folder: Path) ->
     evil = "<script src=//x.example>"
     accepted = [replace(one, unique=evil) if one.unique else one for one in GOOD.accepted]
     accepted.append(replace(accepted[4], key=9))
-    order = Order(seed=7, length_s=60, module="shop", task=evil)
+    run_config = RunConfig(seed=7, length_s=60, module="shop", task=evil)
 
     # When the page is written
-    verdict = Verdict(order=order, history=replace(GOOD, accepted=accepted, faults=[FAULT], started_s=NOON_S))
-    page = write_story(folder, verdict).read_text()
+    verdict = RunResult(
+        run_config=run_config, history=replace(GOOD, accepted=accepted, faults=[FAULT], started_s=NOON_S)
+    )
+    page = write_report(folder, verdict).read_text()
 
     # Then it names the value and the command, and is one file without a script
     references = References()

@@ -10,16 +10,17 @@ import math
 from collections.abc import Iterable, Sequence
 from html import escape
 
-from quorate.cluster.chaos.checking.history import Struck
-from quorate.cluster.chaos.checking.judges import first_runs, recoveries, title_of
-from quorate.cluster.chaos.verdict import Verdict
+from quorate.cluster.chaos.checking.history import InjectedFault
+from quorate.cluster.chaos.checking.invariants import title_of
+from quorate.cluster.chaos.checking.measurements import first_runs, recovery_times
+from quorate.cluster.chaos.result import RunResult
 
 BROKER = "broker"
 LEFT, RIGHT, ROW, PLOT = 90, 20, 24, 260  # pixels
-WIDTH_MIN, WIDTH_MAX, PER_SECOND = 1100, 30_000, 7
+WIDTH_MIN, WIDTH_MAX, PIXELS_PER_S = 1100, 30_000, 7
 SHORTEST_S, LONGEST_S = 0.001, 100.0  # range of the latency axis
 DOTS_MAX = 20_000
-BREACHES_MAX = 200
+VIOLATIONS_MAX = 200
 TICKS_S = (5, 10, 30, 60, 300, 600, 3600)
 TICKS_MAX = 40
 
@@ -44,64 +45,66 @@ code { font-size: 13px; } .broken { color: var(--kill); font-weight: 600; } .dim
 """
 
 
-def page_of(verdict: Verdict, command: str) -> str:
+def render_report(result: RunResult, command: str) -> str:
     """Return the HTML report. `command` is the command line that repeats the run."""
-    order, history = verdict.order, verdict.history
+    run_config, history = result.run_config, result.history
     faults = "1 fault" if len(history.faults) == 1 else f"{len(history.faults)} faults"
-    size = f"{faults} on {order.nodes} nodes and their broker, {len(history.accepted)} submits"
-    title = verdict.conclusion
+    size = f"{faults} on {run_config.nodes} nodes and their broker, {len(history.accepted)} submits"
+    title = result.conclusion
     return f"""<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
-<title>quorate chaos, seed {order.seed}: {title.lower()}</title>
+<title>quorate chaos, seed {run_config.seed}: {title.lower()}</title>
 <style>{STYLE}</style>
 <h1>{title}</h1>
 <p>{size}. To repeat this run: <code>{escape(command)}</code></p>
-{_promises(verdict)}
+{_invariant_table(result)}
 <h2>Timeline of faults and task latency</h2>
 <p class="dim">The bars show the target and duration of each fault. Each dot is a task, placed at the time it was
 accepted, or at its due time if it was delayed. The height of a dot is the time until the task first took effect, on a
 logarithmic scale. Red rings mark tasks that violated an invariant.</p>
-<div class="chart">{_Chart(verdict).svg()}</div>
+<div class="chart">{_Chart(result).svg()}</div>
 <h2>Faults</h2>
 <p class="dim">Recovery time runs from the end of a fault until all earlier tasks have run.</p>
-{_faults(verdict)}
+{_fault_table(result)}
 </html>
 """
 
 
-def _promises(verdict: Verdict) -> str:
+def _invariant_table(result: RunResult) -> str:
     rows = []
-    for promise, found in verdict.breaches.items():
-        word = '<td class="broken">Failed' if found else "<td>Passed"
-        what = "<br>".join(escape(one.what) for one in found[:BREACHES_MAX])
-        more = f"<br>... and {len(found) - BREACHES_MAX} more" if len(found) > BREACHES_MAX else ""
-        rows.append(f"<tr>{word}<td>{escape(title_of(promise))}<td>{what}{more}")
+    for name, found in result.violations.items():
+        outcome = '<td class="broken">Failed' if found else "<td>Passed"
+        message = "<br>".join(escape(violation.message) for violation in found[:VIOLATIONS_MAX])
+        more = f"<br>... and {len(found) - VIOLATIONS_MAX} more" if len(found) > VIOLATIONS_MAX else ""
+        rows.append(f"<tr>{outcome}<td>{escape(title_of(name))}<td>{message}{more}")
     return f"<table>{''.join(rows)}</table>"
 
 
-def _faults(verdict: Verdict) -> str:
-    history = verdict.history
+def _fault_table(result: RunResult) -> str:
+    history = result.history
     rows = [
         f'<tr><td class="number">{fault.began_s - history.started_s:.1f} s<td>{escape(fault.kind)}<td>{escape(", ".join(fault.names))}'
         f'<td class="number">{fault.ended_s - fault.began_s:.1f} s<td class="number">{wait_s:.1f} s'
         f"<td>{escape(fault.maintenance)}<td>{escape(fault.trouble)}"
-        for fault, wait_s in zip(history.faults, recoveries(history), strict=True)
+        for fault, wait_s in zip(history.faults, recovery_times(history), strict=True)
     ]
     head = "<tr><th>Start<th>Fault<th>Target<th>Duration<th>Recovery time<th>Maintenance<th>Error"
     return f"<table>{head}{''.join(rows)}</table>"
 
 
 class _Chart:
-    def __init__(self, verdict: Verdict) -> None:
-        self._verdict, self._history = verdict, verdict.history
+    def __init__(self, result: RunResult) -> None:
+        self._verdict, self._history = result, result.history
         history = self._history
         self._start_s = history.started_s
-        ends = [fault.ended_s for fault in history.faults] + [one.accepted_s + one.delay_s for one in history.accepted]
+        ends = [fault.ended_s for fault in history.faults] + [
+            submit.accepted_s + submit.delay_s for submit in history.accepted
+        ]
         self._length_s = max([1.0, *(end - self._start_s for end in ends)])
-        self._width = min(WIDTH_MAX, max(WIDTH_MIN, PER_SECOND * self._length_s))
-        self._rows = [*(f"node{place + 1}" for place in range(verdict.order.nodes)), BROKER]
+        self._width = min(WIDTH_MAX, max(WIDTH_MIN, PIXELS_PER_S * self._length_s))
+        self._rows = [*(f"node{index + 1}" for index in range(result.run_config.nodes)), BROKER]
         self._top = ROW * len(self._rows) + 10
         self._bottom = self._top + PLOT
 
@@ -118,9 +121,9 @@ class _Chart:
         return self._bottom - PLOT * share
 
     def _grid(self) -> Iterable[str]:
-        for place, name in enumerate(self._rows):
-            yield f'<text x="0" y="{ROW * place + 16}">{name}</text>'
-        for wait_s, words in (
+        for index, name in enumerate(self._rows):
+            yield f'<text x="0" y="{ROW * index + 16}">{name}</text>'
+        for wait_s, label in (
             (0.001, "1 ms"),
             (0.01, "10 ms"),
             (0.1, "0.1 s"),
@@ -129,40 +132,43 @@ class _Chart:
             (100.0, "100 s"),
         ):
             y = self._y(wait_s)
-            yield f'<text x="0" y="{y + 4:.1f}">{words}</text><line x1="{LEFT}" x2="{LEFT + self._width:.0f}" y1="{y:.1f}" y2="{y:.1f}"/>'
+            yield f'<text x="0" y="{y + 4:.1f}">{label}</text><line x1="{LEFT}" x2="{LEFT + self._width:.0f}" y1="{y:.1f}" y2="{y:.1f}"/>'
         step_s = next((step for step in TICKS_S if self._length_s / step <= TICKS_MAX), TICKS_S[-1])
         for second in range(0, int(self._length_s) + 1, step_s):
             yield f'<text x="{self._x(self._start_s + second):.1f}" y="{self._bottom + 20}">{second} s</text>'
 
-    def _bars(self, fault: Struck) -> Iterable[str]:
+    def _bars(self, fault: InjectedFault) -> Iterable[str]:
         """Draw a bar for each process that the fault affected, and shade its period in the latency plot."""
         x = self._x(fault.began_s)
-        wide = max(3.0, self._x(fault.ended_s) - x)
+        width = max(3.0, self._x(fault.ended_s) - x)
         kind = f'class="{fault.kind.partition(" ")[0]}"'
         title = f"<title>{escape(fault.kind)} at {fault.began_s - self._start_s:.1f} s for {fault.ended_s - fault.began_s:.1f} s</title>"
         for name in fault.names or (BROKER,):
             y = ROW * self._rows.index(name) + 4
-            yield f'<rect {kind} x="{x:.1f}" y="{y}" width="{wide:.1f}" height="{ROW - 8}" rx="3">{title}</rect>'
-        yield f'<g class="shade"><rect {kind} x="{x:.1f}" y="{self._top}" width="{wide:.1f}" height="{PLOT}">{title}</rect></g>'
+            yield f'<rect {kind} x="{x:.1f}" y="{y}" width="{width:.1f}" height="{ROW - 8}" rx="3">{title}</rect>'
+        yield f'<g class="shade"><rect {kind} x="{x:.1f}" y="{self._top}" width="{width:.1f}" height="{PLOT}">{title}</rect></g>'
 
     def _dots(self) -> Iterable[str]:
         """Draw a dot per task, keeping the slowest if there are too many, and a ring around each violation."""
         runs = first_runs(self._history)
-        due = {one.key: max(one.accepted_s, one.asked_s + one.delay_s) for one in reversed(self._history.accepted)}
+        due = {
+            submit.key: max(submit.accepted_s, submit.asked_s + submit.delay_s)
+            for submit in reversed(self._history.accepted)
+        }
         waits = sorted(((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs), reverse=True)[
             :DOTS_MAX
         ]
         yield f'<path class="dots" d="{"".join(f"M{self._x(due_s):.1f} {self._y(wait_s):.1f}h0" for wait_s, due_s in waits)}"/>'
-        for key, what in self._broken().items():
+        for key, message in self._violations_by_key().items():
             if key in due:
                 y = self._y(runs[key] - due[key] if key in runs else LONGEST_S)
-                yield f'<circle class="mark" cx="{self._x(due[key]):.1f}" cy="{y:.1f}" r="5"><title>{escape(what)}</title></circle>'
+                yield f'<circle class="mark" cx="{self._x(due[key]):.1f}" cy="{y:.1f}" r="5"><title>{escape(message)}</title></circle>'
 
-    def _broken(self) -> dict[int, str]:
+    def _violations_by_key(self) -> dict[int, str]:
         found: Sequence[tuple[int, str]] = [
-            (key, one.what)
-            for breaches in self._verdict.breaches.values()
-            for one in breaches[:BREACHES_MAX]
-            for key in one.keys
+            (key, violation.message)
+            for violations in self._verdict.violations.values()
+            for violation in violations[:VIOLATIONS_MAX]
+            for key in violation.keys
         ]
         return dict(found)

@@ -1,6 +1,7 @@
-"""Controls the targets of faults: the nodes, workers, brokers and network of the run's own cluster (shell).
+"""The sandbox of a chaos run: its temporary nodes, workers, brokers and network (shell).
 
-Signals are sent by process ID, and only to processes that this run started.
+Faults act on the cluster through this class. Signals are sent by process ID, and only to processes that this run
+started.
 """
 
 from __future__ import annotations
@@ -29,19 +30,19 @@ from quorate.cluster.values.views import NodeView
 
 LEADER_WITHIN_S = 3.0  # there may be no leader, which must not delay a fault for long
 WORKER_WITHIN_S = 10.0  # the node may have just started
-END_S = 20.0  # time for a node to shut down, in addition to its grace period
-LEDGER_S = 60.0  # time until a node writes to its ledger; on a busy machine the others may still be starting
-LOOK_S = 0.1
-BURDEN_S, BURDEN_BYTES = 2.0, 100_000
+SHUTDOWN_S = 20.0  # time for a node to shut down, in addition to its grace period
+LEDGER_TIMEOUT_S = 60.0  # time until a node writes to its ledger; on a busy machine the others may still be starting
+POLL_S = 0.1
+LARGE_SUBMIT_TIMEOUT_S, LARGE_TASK_BYTES = 2.0, 100_000
 FEW_DESCRIPTORS = 3  # only stdin, stdout and stderr
 LEDGER = "ledger"  # subdirectory of a node's data directory
-LAST_WORDS_BYTES = 1 << 13
+LOG_RESERVE_BYTES = 1 << 13
 
 
-class Site:
+class Sandbox:
     """A running `cluster`, whose nodes reach each other and `brokers` through `network`.
 
-    `grace_s` is the nodes' grace period. `is_ending` is set when the run is aborted, to stop concurrent maintenance.
+    `grace_s` is the nodes' grace period. `is_aborted` is set when the run is aborted, to stop concurrent maintenance.
     """
 
     def __init__(
@@ -55,13 +56,13 @@ class Site:
     ) -> None:
         self._cluster, self.brokers, self.network, self.machines = cluster, brokers, network, machines
         self.orders, self._grace_s = orders, grace_s
-        self.is_ending = threading.Event()
+        self.is_aborted = threading.Event()
         nodes = read_state(cluster.directory)["nodes"]
         self.names = tuple(str(node["name"]) for node in nodes)
         self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)
         self._limited: list[tuple[psutil.Process, int, tuple[int, int]]] = []
-        self._excused: dict[str, int] = {}  # by node name: the ID of a process that a fault may cause to exit
+        self._expected_exits: dict[str, int] = {}  # by node name: the ID of a process that a fault may cause to exit
         self._client = Client(self.addresses, timeout_s=5.0)
 
     def close(self) -> None:
@@ -77,29 +78,29 @@ class Site:
         """Return the leader's name, or None if there is none within `LEADER_WITHIN_S`."""
         deadline = time.monotonic() + LEADER_WITHIN_S
         while True:
-            leading = [view for view in self.views() if view.is_leader]
-            if leading:
-                return max(leading, key=lambda view: view.term).name
+            leaders = [view for view in self.views() if view.is_leader]
+            if leaders:
+                return max(leaders, key=lambda view: view.term).name
             if time.monotonic() >= deadline:
                 return None
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
-    def await_whole(self, deadline: float) -> list[str]:
+    def await_ready(self, deadline: float) -> list[str]:
         """Wait until all nodes are ready or the monotonic `deadline` passes. Return the unready ones with reasons."""
         while True:
-            said = {view.name: view.why_not_ready for view in self.views()}
-            lacking = {name: what for name in self.names if (what := said.get(name, "no answer"))}
-            if not lacking or self.is_ending.is_set() or time.monotonic() >= deadline:
-                return [f"{name} ({what})" for name, what in lacking.items()]
-            self.start_excused()
-            time.sleep(LOOK_S)
+            reasons = {view.name: view.why_not_ready for view in self.views()}
+            not_ready = {name: reason for name in self.names if (reason := reasons.get(name, "no answer"))}
+            if not not_ready or self.is_aborted.is_set() or time.monotonic() >= deadline:
+                return [f"{name} ({reason})" for name, reason in not_ready.items()]
+            self.restart_expected_exits()
+            time.sleep(POLL_S)
 
-    def signal(self, names: Sequence[str], number: Signals) -> None:
+    def signal(self, names: Sequence[str], signum: Signals) -> None:
         """Signal these nodes as nearly simultaneously as possible."""
         for process in [process for name in names if (process := self._process(name)) is not None]:
-            send(process, number)
+            send(process, signum)
 
-    def ended(self) -> dict[str, str]:
+    def exited_nodes(self) -> dict[str, str]:
         """Return the last log line of each node that is not running."""
         state = read_state(self._cluster.directory)
         return {name: last_words(named(state, name)) for name in self.names if self._process(name) is None}
@@ -116,9 +117,11 @@ class Site:
 
     def restart(self, name: str) -> None:
         try:
-            self._cluster.restart_node(name, timeout_s=self._grace_s + END_S)
+            self._cluster.restart_node(name, timeout_s=self._grace_s + SHUTDOWN_S)
         except Unavailable:
-            self._excused[name] = self._pid(name)  # report the failed restart, not the exit that the signal causes
+            self._expected_exits[name] = self._pid(
+                name
+            )  # report the failed restart, not the exit that the signal causes
             self.signal([name], SIGABRT)  # makes the node dump the stack of each thread into its log
             raise
 
@@ -127,10 +130,10 @@ class Site:
         process, folder = self._process(name), self._folder(name)
         if process is not None:
             journal_bytes = max(file.stat().st_size for file in (folder / LEDGER).glob("journal-*"))
-            size_bytes = max(journal_bytes, (folder / "node.log").stat().st_size + LAST_WORDS_BYTES)
+            size_bytes = max(journal_bytes, (folder / "node.log").stat().st_size + LOG_RESERVE_BYTES)
             with suppress(psutil.NoSuchProcess):
-                _, most_bytes = process.rlimit(psutil.RLIMIT_FSIZE)
-                process.rlimit(psutil.RLIMIT_FSIZE, (size_bytes, most_bytes))
+                _, hard_limit = process.rlimit(psutil.RLIMIT_FSIZE)
+                process.rlimit(psutil.RLIMIT_FSIZE, (size_bytes, hard_limit))
 
     def limit_descriptors(self, name: str) -> None:
         """Prevent the node from opening files and connections, even after it closes some. Open ones keep working."""
@@ -138,35 +141,35 @@ class Site:
 
     def limit_memory(self, name: str) -> None:
         """Limit the node to its current memory. It may exit long after the fault, as it finishes its tasks first."""
-        self._excused[name] = self._pid(name)
+        self._expected_exits[name] = self._pid(name)
         self._limit(name, psutil.RLIMIT_DATA, lambda process: process.memory_info().data)
 
-    def is_excused(self, name: str) -> bool:
+    def is_exit_expected(self, name: str) -> bool:
         """Return whether a fault may have caused the exit of this node's latest process."""
         pid = self._pid(name)
-        return pid > 0 and self._excused.get(name) == pid
+        return pid > 0 and self._expected_exits.get(name) == pid
 
-    def start_excused(self, but: Sequence[str] = ()) -> None:
+    def restart_expected_exits(self, exclude: Sequence[str] = ()) -> None:
         """Restart the nodes that exited because of an earlier fault, as a supervisor would."""
-        self.start([name for name in self.ended() if name not in but and self.is_excused(name)])
+        self.start([name for name in self.exited_nodes() if name not in exclude and self.is_exit_expected(name)])
 
     def _pid(self, name: str) -> int:
         """Return the node's process ID, or 0 if it was killed and has not been restarted."""
         return int(named(read_state(self._cluster.directory), name)["pid"] or 0)
 
-    def burden(self, name: str) -> None:
+    def submit_large_tasks(self, name: str) -> None:
         """Submit large tasks that do nothing, to make the node allocate memory."""
         address = named(read_state(self._cluster.directory), name)["api"]
-        with suppress(QuorateError), Client(address, timeout_s=BURDEN_S) as client:
-            client.submit_many("chaos_burden", [(bytes(BURDEN_BYTES),)] * 100)
+        with suppress(QuorateError), Client(address, timeout_s=LARGE_SUBMIT_TIMEOUT_S) as client:
+            client.submit_many("chaos_burden", [(bytes(LARGE_TASK_BYTES),)] * 100)
 
-    def _limit(self, name: str, resource: int, count: Callable[[psutil.Process], int]) -> None:
+    def _limit(self, name: str, resource: int, new_limit: Callable[[psutil.Process], int]) -> None:
         """Lower a resource limit of the node until `lift_limits` is called."""
         process = self._process(name)
         if process is not None:
             with suppress(psutil.NoSuchProcess):
                 before = process.rlimit(resource)
-                process.rlimit(resource, (count(process), before[1]))
+                process.rlimit(resource, (new_limit(process), before[1]))
                 self._limited.append((process, resource, before))
 
     def lift_limits(self) -> None:
@@ -175,14 +178,14 @@ class Site:
             with suppress(psutil.NoSuchProcess):
                 process.rlimit(resource, before)
 
-    def await_ends(self, names: Sequence[str]) -> None:
+    def await_exits(self, names: Sequence[str]) -> None:
         """Wait for these nodes to exit, without sending a signal. Raises `Unavailable` on timeout."""
-        deadline = time.monotonic() + LEDGER_S
+        deadline = time.monotonic() + LEDGER_TIMEOUT_S
         while running := [name for name in names if self._process(name) is not None]:
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{', '.join(running)} did not exit within {LEDGER_S:g} s")
-            self.start_excused(but=names)
-            time.sleep(LOOK_S)
+                raise Unavailable(f"{', '.join(running)} did not exit within {LEDGER_TIMEOUT_S:g} s")
+            self.restart_expected_exits(exclude=names)
+            time.sleep(POLL_S)
 
     def remove_ledger(self, name: str) -> None:
         """Delete the ledger of a stopped node."""
@@ -192,54 +195,56 @@ class Site:
         """Flip a random bit in the journal of a stopped node."""
         journal = max((self._folder(name) / LEDGER).glob("journal-*"))
         with journal.open("r+b") as file:
-            place = random.randrange(journal.stat().st_size)
-            file.seek(place)
+            position = random.randrange(journal.stat().st_size)
+            file.seek(position)
             byte = file.read(1)[0]
-            file.seek(place)
+            file.seek(position)
             file.write(bytes([byte ^ (1 << random.randrange(8))]))
 
     def start_damaged(self, name: str) -> None:
         """Start a node with a damaged ledger. If it refuses, delete the ledger as it advises. Raises `Unavailable`."""
         log = self._folder(name) / "node.log"
-        said_before = log.stat().st_size
+        log_start = log.stat().st_size
         self.start([name])
-        deadline = time.monotonic() + LEDGER_S
+        deadline = time.monotonic() + LEDGER_TIMEOUT_S
         while not any(view.name == name and view.session is not None for view in self.views()):
-            if name in self.ended():
-                if b"is damaged" not in log.read_bytes()[said_before:]:
-                    raise Unavailable(f"{name} exited without reporting its damaged ledger: {self.ended()[name]}")
+            if name in self.exited_nodes():
+                if b"is damaged" not in log.read_bytes()[log_start:]:
+                    raise Unavailable(
+                        f"{name} exited without reporting its damaged ledger: {self.exited_nodes()[name]}"
+                    )
                 self.remove_ledger(name)
                 self.start([name])
                 break
             if time.monotonic() >= deadline:
-                raise Unavailable(f"{name} neither started nor exited within {LEDGER_S:g} s")
-            self.start_excused()
-            time.sleep(LOOK_S)
+                raise Unavailable(f"{name} neither started nor exited within {LEDGER_TIMEOUT_S:g} s")
+            self.restart_expected_exits()
+            time.sleep(POLL_S)
         self.await_ledgers([name])
 
     def await_ledgers(self, names: Sequence[str]) -> None:
         """Wait until these nodes have a session, which shows that their ledgers caught up. Raises `Unavailable`."""
-        deadline = time.monotonic() + LEDGER_S
+        deadline = time.monotonic() + LEDGER_TIMEOUT_S
         while not {view.name for view in self.views() if view.session is not None}.issuperset(names):
             if time.monotonic() >= deadline:
                 raise Unavailable(
-                    f"{', '.join(names)} did not copy the ledger from the other nodes within {LEDGER_S:g} s"
+                    f"{', '.join(names)} did not copy the ledger from the other nodes within {LEDGER_TIMEOUT_S:g} s"
                 )
-            self.start_excused()
-            time.sleep(LOOK_S)
+            self.restart_expected_exits()
+            time.sleep(POLL_S)
 
     def worker(self, name: str) -> psutil.Process | None:
         """Return a worker process of this node, or None if it has none within `WORKER_WITHIN_S`."""
         deadline = time.monotonic() + WORKER_WITHIN_S
         while True:
             node = self._process(name)
-            told = {pid for view in self.views() if view.name == name for pid in view.worker_pids}
-            workers = [child for child in children_of(node) if child.pid in told] if node is not None else []
+            worker_pids = {pid for view in self.views() if view.name == name for pid in view.worker_pids}
+            workers = [child for child in children_of(node) if child.pid in worker_pids] if node is not None else []
             if workers:
                 return workers[0]
             if time.monotonic() >= deadline:
                 return None
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
     def _folder(self, name: str) -> Path:
         return Path(named(read_state(self._cluster.directory), name)["data_dir"])

@@ -17,7 +17,7 @@ from quorate.cluster.values.refusals import no_handler
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor import Executor, ExecutorError, Handler
 
-TAKEN = {
+USED_SETTINGS = {
     "acks": str,
     "grace_s": float,
     "guarantee": str,
@@ -27,30 +27,36 @@ TAKEN = {
     "sync": str,
     "workers": int,
 }
-# Only the settings in `TAKEN` matter here. The run assigns each node its addresses and its directory.
+# Only the settings in `USED_SETTINGS` matter here. The run assigns each node its addresses and its directory.
 DEFAULTS = NodeSettings(listen="localhost:1", kafka="localhost:1", data_dir=Path(), handlers=(HANDLERS,), workers=1)
 
 
-def own_settings(file: Path) -> tuple[NodeSettings, list[str]]:
+def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
     """Return the settings to use from `file`, and the names of the ignored ones. Raises `SettingsError`."""
-    known = [one for one in fields(NodeSettings) if "help" in one.metadata]
-    switches = {one.name for one in known if isinstance(one.default, bool)}
-    found = read_settings(file, {one.name for one in known}, switches)
-    taken: dict[str, Any] = {}
-    for name in found.keys() & TAKEN:
+    known = [setting for setting in fields(NodeSettings) if "help" in setting.metadata]
+    switches = {setting.name for setting in known if isinstance(setting.default, bool)}
+    values = read_settings(file, {setting.name for setting in known}, switches)
+    used: dict[str, Any] = {}
+    for name in values.keys() & USED_SETTINGS:
         try:
-            taken[name] = parse_duration(found[name], name) if name.endswith("_s") else TAKEN[name](found[name])
+            used[name] = (
+                parse_duration(values[name], name) if name.endswith("_s") else USED_SETTINGS[name](values[name])
+            )
         except (ValueError, Refused):
-            number = "a whole number" if TAKEN[name] is int else "a number of seconds, or a duration such as 5m"
-            raise SettingsError(f"--config {file}: {name} must be {number}, not {found[name]!r}") from None
-    return replace(DEFAULTS, **taken).checked(), sorted({name.partition(".")[0] for name in found.keys() - TAKEN})
+            expected = (
+                "a whole number" if USED_SETTINGS[name] is int else "a number of seconds, or a duration such as 5m"
+            )
+            raise SettingsError(f"--config {file}: {name} must be {expected}, not {values[name]!r}") from None
+    return replace(DEFAULTS, **used).checked(), sorted(
+        {name.partition(".")[0] for name in values.keys() - USED_SETTINGS}
+    )
 
 
 def environment_of(settings: NodeSettings) -> dict[str, str]:
-    return {f"QUORATE_{name.upper()}": str(getattr(settings, name)) for name in TAKEN}
+    return {f"QUORATE_{name.upper()}": str(getattr(settings, name)) for name in USED_SETTINGS}
 
 
-def own_handler(module: str, name: str) -> Handler:
+def load_user_handler(module: str, name: str) -> Handler:
     """Load `module` in a worker process and return its handler `name`. Raises `SettingsError`.
 
     `name` may be empty only if the module has a single handler. It is never guessed, because the run calls the handler

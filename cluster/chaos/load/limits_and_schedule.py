@@ -6,17 +6,17 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.cluster.chaos.checking.history import Work
+from quorate.cluster.chaos.checking.history import TaskType
 from quorate.cluster.chaos.load.workload import BACKLOG_PER_MINUTE, LIMIT, read_effects
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
 
 SCHEDULE = "chaos"
 BACKLOG_LIMIT = "rate:chaos_backlogged"
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
-def set_up(client: Client, effects: Path) -> None:
+def add_limits_and_schedule(client: Client, effects: Path) -> None:
     client.set_limit("total:chaos_limited", LIMIT)
     client.set_limit(BACKLOG_LIMIT, BACKLOG_PER_MINUTE)
     client.schedules.add(SCHEDULE, "chaos_tick", [str(effects)], every_s=1, time_argument="fire_time", misfire="all")
@@ -28,7 +28,7 @@ def release_backlog(client: Client, deadline: float) -> None:
         with suppress(QuorateError):
             client.clear_limit(BACKLOG_LIMIT)
             return
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
@@ -42,8 +42,8 @@ def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
                 is_paused = True
             [view] = client.schedules.list(SCHEDULE)
             fired = view.fired
-            ran = {effect.number for effect in read_effects(effects) if effect.work is Work.SCHEDULED}
+            ran = {effect.number for effect in read_effects(effects) if effect.work is TaskType.SCHEDULED}
             if view.waiting == 0 and len(ran) >= fired:
                 break
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     return fired

@@ -7,61 +7,58 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
+from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import History
-from quorate.cluster.chaos.checking.judges import (
-    Breach,
-    judge,
-    lost_with_brokers,
-    recoveries,
-    released_backlog,
-    title_of,
-)
-from quorate.cluster.chaos.run import Order
+from quorate.cluster.chaos.checking.invariants import check_invariants, title_of
+from quorate.cluster.chaos.checking.measurements import lost_with_brokers, recovery_times, released_backlog
+from quorate.cluster.chaos.run import RunConfig
 
-BREACHES_SHOWN = 5
+VIOLATIONS_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdict:
-    order: Order
+class RunResult:
+    """A finished run. `violations` is computed from `history` and keyed by invariant name."""
+
+    run_config: RunConfig
     history: History
-    breaches: dict[str, list[Breach]] = field(init=False)
+    violations: dict[str, list[Violation]] = field(init=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "breaches", judge(self.history))
+        object.__setattr__(self, "breaches", check_invariants(self.history))
 
     @property
-    def is_kept(self) -> bool:
-        return not any(self.breaches.values())
+    def has_passed(self) -> bool:
+        return not any(self.violations.values())
 
     @property
     def conclusion(self) -> str:
         """Return the result of the run as one sentence, without a final period."""
-        return "All invariants held" if self.is_kept else "An invariant was violated"
+        return "All invariants held" if self.has_passed else "An invariant was violated"
 
     def as_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""
-        waits = recoveries(self.history)
+        recovery_s = recovery_times(self.history)
         return {
-            "kept": self.is_kept,
-            "seed": self.order.seed,
-            "minutes": self.order.length_s / 60,
-            "nodes": self.order.nodes,
-            "brokers": self.order.brokers,
-            "acks": self.order.settings.acks,
+            "kept": self.has_passed,
+            "seed": self.run_config.seed,
+            "minutes": self.run_config.length_s / 60,
+            "nodes": self.run_config.nodes,
+            "brokers": self.run_config.brokers,
+            "acks": self.run_config.settings.acks,
             "faults": dict(Counter(fault.kind for fault in self.history.faults)),
             "maintenance": dict(Counter(fault.maintenance for fault in self.history.faults if fault.maintenance)),
-            "submits": dict(Counter(one.work.value for one in self.history.accepted)),
+            "submits": dict(Counter(submit.work.value for submit in self.history.accepted)),
             "tasks": dict(Counter(state.value for state in self.history.states.values())),
             "lost_with_brokers": lost_with_brokers(self.history),
             "offset_samples": len(self.history.offset_samples),
             "released_backlog": released_backlog(self.history),
-            "recovery_p50_s": round(statistics.median(waits), 3) if waits else None,
-            "recovery_longest_s": round(max(waits), 3) if waits else None,
+            "recovery_p50_s": round(statistics.median(recovery_s), 3) if recovery_s else None,
+            "recovery_longest_s": round(max(recovery_s), 3) if recovery_s else None,
             "broken": {
-                promise: [{"what": one.what, "keys": list(one.keys)} for one in found]
-                for promise, found in self.breaches.items()
-                if found
+                invariant: [{"what": violation.message, "keys": list(violation.keys)} for violation in violations]
+                for invariant, violations in self.violations.items()
+                if violations
             },
         }
 
@@ -69,17 +66,20 @@ class Verdict:
         """Return the report for a terminal."""
         values = self.as_json()
         lines = [
-            f"{'FAILED' if found else 'passed':<7} {title_of(promise)}" for promise, found in self.breaches.items()
+            f"{'FAILED' if violations else 'passed':<7} {title_of(invariant)}"
+            for invariant, violations in self.violations.items()
         ]
-        for promise, found in self.breaches.items():
-            lines += [f"  {title_of(promise)}: {one.what}" for one in found[:BREACHES_SHOWN]]
-            if len(found) > BREACHES_SHOWN:
-                lines.append(f"  ... and {len(found) - BREACHES_SHOWN} more")
+        for invariant, violations in self.violations.items():
+            lines += [f"  {title_of(invariant)}: {violation.message}" for violation in violations[:VIOLATIONS_SHOWN]]
+            if len(violations) > VIOLATIONS_SHOWN:
+                lines.append(f"  ... and {len(violations) - VIOLATIONS_SHOWN} more")
         for name in ("faults", "submits", "tasks"):
             counts = values[name]
             parts = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
             lines.append(f"{name}: {sum(counts.values())} ({parts})")
-        lines += [f"maintenance during {count} of the faults: {what}" for what, count in values["maintenance"].items()]
+        lines += [
+            f"maintenance during {count} of the faults: {action}" for action, count in values["maintenance"].items()
+        ]
         if values["released_backlog"]:
             lines.append(f"backlog: {values['released_backlog']} rate-limited tasks waited until the faults were over")
         if values["lost_with_brokers"]:
@@ -92,5 +92,5 @@ class Verdict:
                 f"recovery time: p50 {values['recovery_p50_s']:.1f} s, maximum {values['recovery_longest_s']:.1f} s "
                 "(from the end of a fault until all earlier tasks had run, including delays from later faults)"
             )
-        lines.append(f"seed {self.order.seed}: {self.conclusion.lower()}")
+        lines.append(f"seed {self.run_config.seed}: {self.conclusion.lower()}")
         return "\n".join(lines)

@@ -16,33 +16,33 @@ from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 
-from quorate.cluster.chaos.checking.history import Struck
-from quorate.cluster.chaos.page import page_of
-from quorate.cluster.chaos.verdict import Verdict
+from quorate.cluster.chaos.checking.history import InjectedFault
+from quorate.cluster.chaos.report_html import render_report
+from quorate.cluster.chaos.result import RunResult
 
-_DATED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}")  # the timestamp that starts a node's log line
+_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}")  # the timestamp that starts a node's log line
 
 Line = tuple[str, str]  # timestamp and text
 
 
-def write_story(folder: Path, verdict: Verdict) -> Path:
+def write_report(folder: Path, result: RunResult) -> Path:
     """Write the report files and return the path of the HTML page. The cluster's files are in `folder`/cluster."""
-    order, history = verdict.order, verdict.history
+    run_config, history = result.run_config, result.history
     run = {
-        "verdict": verdict.as_json(),
-        "plan": [asdict(one) for one in order.plan()],
+        "verdict": result.as_json(),
+        "plan": [asdict(fault) for fault in run_config.plan()],
         "started_s": history.started_s,
-        "faults": [asdict(one) for one in history.faults],
+        "faults": [asdict(fault) for fault in history.faults],
         "explained": history.explained,
     }
     (folder / "run.json").write_text(json.dumps(run, indent=1) + "\n", encoding="utf-8")
     merge_logs(sorted((folder / "cluster").glob("*/node.log")), history.faults, folder / "nodes.log")
     page = folder / "report.html"
-    page.write_text(page_of(verdict, shlex.join(order.command())), encoding="utf-8")
+    page.write_text(render_report(result, shlex.join(run_config.command())), encoding="utf-8")
     return page
 
 
-def merge_logs(logs: Sequence[Path], faults: Sequence[Struck], target: Path) -> None:
+def merge_logs(logs: Sequence[Path], faults: Sequence[InjectedFault], target: Path) -> None:
     """Merge the logs by time, prefixing each line with its node. A line without a timestamp follows its predecessor."""
     streams = [_lines(log) for log in logs]
     with target.open("w", encoding="utf-8") as merged:
@@ -51,19 +51,19 @@ def merge_logs(logs: Sequence[Path], faults: Sequence[Struck], target: Path) -> 
 
 
 def _lines(log: Path) -> Iterator[Line]:
-    moment = ""
+    timestamp = ""
     with log.open(encoding="utf-8", errors="replace") as lines:
         for line in lines:
-            dated = _DATED.match(line)
-            moment = dated.group() if dated else moment
-            yield moment, f"{log.parent.name:<8}{line.rstrip()}\n"
+            match = _TIMESTAMP.match(line)
+            timestamp = match.group() if match else timestamp
+            yield timestamp, f"{log.parent.name:<8}{line.rstrip()}\n"
 
 
-def _fault_lines(faults: Sequence[Struck]) -> list[Line]:
+def _fault_lines(faults: Sequence[InjectedFault]) -> list[Line]:
     lines: list[Line] = []
     for fault in faults:
-        hit = f" ({', '.join(fault.names)})" if fault.names else ""
-        for at_s, word in ((fault.began_s, "started"), (fault.ended_s, "ended")):
-            moment = datetime.fromtimestamp(at_s).strftime("%Y-%m-%d %H:%M:%S,%f")[:-3]
-            lines.append((moment, f"FAULT   {moment} {fault.kind}{hit} {word}\n"))
+        targets = f" ({', '.join(fault.names)})" if fault.names else ""
+        for at_s, event in ((fault.began_s, "started"), (fault.ended_s, "ended")):
+            timestamp = datetime.fromtimestamp(at_s).strftime("%Y-%m-%d %H:%M:%S,%f")[:-3]
+            lines.append((timestamp, f"FAULT   {timestamp} {fault.kind}{targets} {event}\n"))
     return lines

@@ -1,0 +1,79 @@
+"""Lists the invariants of a chaos run, each with its checker, and checks a history against all of them (pure)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from quorate.cluster.chaos.checking import checkers
+from quorate.cluster.chaos.checking.checkers import Violation
+from quorate.cluster.chaos.checking.history import History
+
+
+class Invariant(NamedTuple):
+    """The title that reports show for an invariant, and the checker that finds its violations."""
+
+    title: str
+    find: Callable[[History], list[Violation]]
+
+
+USER_HANDLER_INVARIANT = "your handler's effects are what it promises"
+OFFSETS_INVARIANT = "offsets never pass a task that has not run"
+# The names are keys in `--json` output and `--log` files, so they must not change.
+INVARIANTS: dict[str, Invariant] = {
+    "nothing that was accepted is lost": Invariant("No accepted task is lost", checkers.find_lost),
+    OFFSETS_INVARIANT: Invariant(
+        "Committed offsets never pass a task that has not run", checkers.find_premature_commits
+    ),
+    "exactly-once transfers happen once": Invariant(
+        "Exactly-once transfers happen once", checkers.find_duplicate_transfers
+    ),
+    "the sum of all accounts holds": Invariant("Account balances match the transfers", checkers.find_wrong_balances),
+    "exactly-once tasks whose check only looks have one effect": Invariant(
+        "Slow exactly-once tasks with an observing check take effect once", checkers.find_duplicate_slow_effects
+    ),
+    "backlogged and lent exactly-once tasks have one effect": Invariant(
+        "Backlogged and lent exactly-once tasks take effect once", checkers.find_duplicate_moved_effects
+    ),
+    "at-most-once tasks never run twice": Invariant(
+        "At-most-once tasks never run twice", checkers.find_repeated_at_most_once
+    ),
+    "a unique value is one task": Invariant(
+        "All submits with the same unique value create one task", checkers.find_split_unique_values
+    ),
+    "delayed tasks are never early": Invariant("Delayed tasks never run early", checkers.find_early_runs),
+    "what is cancelled does not run": Invariant(
+        "A task that is cancelled before it starts never runs", checkers.find_cancelled_runs
+    ),
+    "a limit over all nodes holds": Invariant(
+        "A cluster-wide concurrency limit is never exceeded", checkers.find_over_limit
+    ),
+    "tasks with one order key run in order": Invariant(
+        "Tasks with the same order key run one at a time, in submit order", checkers.find_out_of_order
+    ),
+    "a schedule fires once for each second": Invariant("A schedule runs once per firing", checkers.find_wrong_firings),
+    "tasks in transactions run if these are committed": Invariant(
+        "An outbox task runs if and only if its transaction commits", checkers.find_wrong_orders
+    ),
+    USER_HANDLER_INVARIANT: Invariant("Your handler's effects match its guarantee", checkers.find_wrong_user_effects),
+    "the cluster is whole and all tasks have ended": Invariant(
+        "The cluster recovers and all tasks finish", checkers.find_recovery_failures
+    ),
+    "nothing is left behind or grows": Invariant(
+        "No node leaks processes, threads, file descriptors or memory", checkers.find_leaks
+    ),
+}
+
+
+def check_invariants(history: History) -> dict[str, list[Violation]]:
+    """Return the violations of each invariant. Invariants for which the run has no evidence are omitted."""
+    has_evidence = {
+        USER_HANDLER_INVARIANT: history.witnessed is not None,
+        OFFSETS_INVARIANT: bool(history.offset_samples),
+    }
+    return {name: invariant.find(history) for name, invariant in INVARIANTS.items() if has_evidence.get(name, True)}
+
+
+def title_of(name: str) -> str:
+    """Return the title of an invariant, or the name itself if it comes from a log of another release."""
+    return INVARIANTS[name].title if name in INVARIANTS else name
