@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.engine.members.holdings import Holdings, NodeCondition
+from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.consensus.ledger.machine import LedgerMachine
 from tests.ledger_driver import Driver
@@ -18,13 +18,13 @@ class World:
         self.ledger.open("operator")
         self.template = NodeCondition(session=0, count=count, is_new_cluster=is_new_cluster)
         self.nodes: dict[str, NodeCondition] = {}
-        self.holdings: dict[str, Holdings] = {}
+        self.holdings: dict[str, NodeGrants] = {}
         self.now = 0.0
 
     def start(self, *names: str) -> None:
         """Start or restart these nodes."""
         for name in names:
-            self.nodes[name], self.holdings[name] = replace(self.template, session=self.ledger.open(name)), Holdings()
+            self.nodes[name], self.holdings[name] = replace(self.template, session=self.ledger.open(name)), NodeGrants()
 
     def change(self, name: str, **fields: Any) -> None:
         self.nodes[name] = replace(self.nodes[name], **fields)

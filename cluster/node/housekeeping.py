@@ -75,7 +75,7 @@ class Housekeeping:
             name=self._settings.name,
             api=self._settings.api,
             lanes={} if is_drained else lanes,
-            in_hand=self._flow.in_hand(KEYS_MAX),
+            in_flight=self._flow.in_hand(KEYS_MAX),
             handlers=tuple(sorted(self._executor.handlers)),
             absent=tuple(self._absent.days),
             parameters={

@@ -20,7 +20,7 @@ from itertools import accumulate
 from typing import Any, NamedTuple
 
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.cluster.values.formats.envelope import sound_trace
+from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.refusals import BEHIND_FAILURE, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
@@ -212,7 +212,7 @@ def _read(options: str) -> dict[str, Any] | None:
         if not isinstance(found, dict):
             return None
         found["unsure"] = tuple(found.get("unsure", ()))
-        found["trace"] = sound_trace(found.get("trace"))
+        found["trace"] = valid_trace(found.get("trace"))
         found["metadata"] = b64decode(found.get("metadata", ""), validate=True)
     except (TypeError, ValueError):
         return None

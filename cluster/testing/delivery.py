@@ -12,7 +12,7 @@ from collections.abc import Callable, Container
 from typing import assert_never
 
 from quorate.cluster.engine.life import events, instructions
-from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import SingleLedger, operations
@@ -36,10 +36,10 @@ class Delivery:
         self.pending: Task | None = None
         self.is_check = False
         self.handle(events.SessionOpened(session=ledger.session))
-        self.handle(events.Unwanted(keys=unwanted))
-        self.handle(events.Arrived(records=[record]))
+        self.handle(events.CancelsChanged(keys=unwanted))
+        self.handle(events.RecordsArrived(records=[record]))
 
-    def finish(self, event: events.Succeeded | events.Endings | events.CheckAnswered) -> None:
+    def finish(self, event: events.RunsSucceeded | events.RunsEnded | events.CheckAnswered) -> None:
         """Report the end of the pending run or check."""
         self.pending = None
         self.handle(event)
@@ -51,7 +51,7 @@ class Delivery:
         if self.is_check:
             self.finish(events.CheckAnswered(key=key, answer=Answer.UNKNOWN))
         else:
-            self.finish(events.Endings(endings=[Ended(key, Ending.LOST)]))
+            self.finish(events.RunsEnded(endings=[RunEnd(key, Ending.LOST)]))
 
     def handle(self, event: events.Event) -> None:
         """Pass an event to the core, and continue until it waits for a run or has finished."""
@@ -67,24 +67,24 @@ class Delivery:
         perform, keys = self._ledger.perform, [self.record.task.key]
         match instruction:
             case instructions.Claim(pairs=pairs):
-                return events.Claimed(keys=keys, answers=perform(operations.claim(pairs)))
+                return events.ClaimAnswered(keys=keys, answers=perform(operations.claim(pairs)))
             case instructions.Release(pairs=pairs):
                 return events.ReleaseAnswered(keys=keys, owns=perform(operations.release(pairs)))
             case instructions.Fail(pairs=pairs):
                 return events.FailAnswered(keys=keys, owns=perform(operations.fail(pairs)))
-            case instructions.Execute(pairs=pairs, outcome=outcome):
-                return events.Executed(keys=keys, answers=perform(operations.execute(pairs, outcome)))
+            case instructions.MarkClaimed(pairs=pairs, outcome=outcome):
+                return events.MarkAnswered(keys=keys, answers=perform(operations.execute(pairs, outcome)))
             case instructions.Doubt(why=why):
                 self._keep(instruction, self.record)
                 return events.DoubtAnswered(keys=keys, doubted=set(perform(operations.doubt(keys, why))))
             case instructions.StoreResults() | instructions.StoreRetry() | instructions.StoreDead():
                 self._keep(instruction, self.record)
-                return events.Kept(keys=keys)
+                return events.WriteAcked(keys=keys)
             case instructions.Run(tasks=tasks) | instructions.Check(tasks=tasks):
                 [self.pending], self.is_check = tasks, isinstance(instruction, instructions.Check)
             case instructions.Complete() | instructions.GiveBack():
                 pass  # there are no offsets, and an unfinished record stays queued
-            case instructions.Stop() | instructions.ExecuteUnclaimed():
+            case instructions.Stop() | instructions.MarkUnclaimed():
                 raise AssertionError(f"{instruction}: in memory every run is claimed, and the session never ends")
             case _:
                 assert_never(instruction)

@@ -147,7 +147,7 @@ class MemoryCluster(MemoryQueues):
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
         if runs:
             record = StoredRecord(0, 0, self._now_ms(), b"", encode_block(NODE, runs))
-            search.look(record, None if place is None else place[1])
+            search.scan(record, None if place is None else place[1])
         is_rest = search.is_full and search.cursor != "0:0"
         cursor = search.cursor if is_rest else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)

@@ -59,7 +59,7 @@ class MemoryDead:
             is_settled=lambda key, _: key in self._settled,
         )
         for record in self._records:
-            search.look(record)
+            search.scan(record)
         return list(search.found.values())
 
     def append(self, key: int, value: bytes) -> None:

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, verdict
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked
 from quorate.cluster.engine.life.claimed_task import Record
-from quorate.cluster.engine.life.events import Arrived, CheckAnswered, Endings, Succeeded, Unwanted
-from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_as, retry_record
+from quorate.cluster.engine.life.events import CancelsChanged, CheckAnswered, RecordsArrived, RunsEnded, RunsSucceeded
+from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, describe_end, retry_record
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
 from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import Retrying, answered_of, last_error, last_traceback
+from quorate.cluster.engine.life.retry_record import RetryPlanner, answered_of, last_error, last_traceback
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
@@ -84,7 +84,7 @@ class MemoryTasks:
         died: Callable[[int, bytes], None],
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._died = ledger, handlers, now_ms, died
-        self._retrying = Retrying(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
+        self._retrying = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._sorter = RecordSorter(HandlerTerms(handlers), frozenset(), frozenset, OperatorRules)
         self.open: dict[int, StoredTask] = {}
         self._deliveries: dict[int, Delivery] = {}
@@ -242,13 +242,13 @@ class MemoryTasks:
             assert checked is not None, "every outcome of a check is an answer"
             delivery.finish(CheckAnswered(key=key, answer=checked.answer, why=checked.why))
         elif outcome.status is Status.DONE:
-            delivery.finish(Succeeded(keys=[key], results=[outcome.result] if outcome.result else ()))
+            delivery.finish(RunsSucceeded(keys=[key], results=[outcome.result] if outcome.result else ()))
         else:
             ending = Ending.FAILED if outcome.status is Status.UNKNOWN_HANDLER else ENDINGS[outcome.status]
-            ended = ended_as(ending, outcome, delivery.record, self._retrying)
+            ended = describe_end(ending, outcome, delivery.record, self._retrying)
             if ended.retry_after_s and fault_of(outcome).after_s is None:
                 ended = ended._replace(retry_after_s=0.0)  # a test waits only for delays that the handler asked for
-            delivery.finish(Endings(endings=[ended]))
+            delivery.finish(RunsEnded(endings=[ended]))
         return self._next(delivery)
 
     def _read(self, task: StoredTask) -> Record:
@@ -256,7 +256,7 @@ class MemoryTasks:
         place = RecordPlace(QueueId(self.handler_of(task.key), priority=task.priority), NODE, 0, 0)
         records = RawRecords(place, [encode_key(task.key)], [task.value], [0], must_claim=True)
         [event] = self._sorter.events(records, {})
-        if not isinstance(event, Arrived):
+        if not isinstance(event, RecordsArrived):
             name = self.handler_of(task.key)
             raise HandlerError(
                 f"handler {name!r} was removed, or its guarantee changed, after task {task.key} was submitted"
@@ -379,15 +379,17 @@ class MemoryTasks:
         if key in self.open:
             self._unwanted.add(key)
         if key in self._deliveries:
-            self._deliveries[key].handle(Unwanted(keys=self._unwanted))
+            self._deliveries[key].handle(CancelsChanged(keys=self._unwanted))
         if may_be_marked(before, {}, _this_node):
             self._ledger.perform(operations.cancel([key]))
             self._close_if_executed(key)
-        return verdict(self._known(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
+        return decide_answer(self._known(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
 
-    def _known(self, key: int) -> Known:
+    def _known(self, key: int) -> LedgerFacts:
         ledger = self._ledger
-        return Known(key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), high_water=ledger.high_water())
+        return LedgerFacts(
+            key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), high_water=ledger.high_water()
+        )
 
 
 def _this_node(session: int) -> tuple[str, bool]:

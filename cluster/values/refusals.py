@@ -18,7 +18,7 @@ from quorate.cluster.values.formats.envelope import (
     Envelope,
     encode_envelope,
     encode_task,
-    sound_trace,
+    valid_trace,
 )
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
@@ -138,7 +138,7 @@ def encode_new_task(
         options = {**options, ORDER: order_digest(task.order_key)}
     if expires_ms:
         options = {**options, EXPIRES: expires_ms}
-    if task.trace and (trace := sound_trace(task.trace)):
+    if task.trace and (trace := valid_trace(task.trace)):
         options = {**options, TRACE: trace}
     if task.metadata:
         if len(task.metadata) > METADATA_BYTES_MAX:

@@ -121,8 +121,8 @@ MUTANTS: dict[str, Mutant] = {
         (
             Edit(
                 "cluster/engine/delay/delay_flow.py",
-                "        self._heap.push(delayed.due_ms, _Waiting(step, delayed), len(step.value))\n",
-                "        self._heap.push(delayed.due_ms, _Waiting(step, delayed), len(step.value))\n        self._complete(step)\n",
+                "        self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))\n",
+                "        self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))\n        self._complete(record)\n",
             ),
         )
     ),

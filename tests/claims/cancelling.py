@@ -9,11 +9,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, silent, verdict
-from quorate.cluster.engine.cancels.cancelled_tasks import HEED_S, CancelledTasks
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
+from quorate.cluster.engine.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks
 from quorate.cluster.engine.life.claimed_task import State
-from quorate.cluster.engine.life.events import Unwanted
-from quorate.cluster.engine.tables.cancels import CancelsState, looked, unwanted
+from quorate.cluster.engine.life.events import CancelsChanged
+from quorate.cluster.engine.tables.cancels import CancelsState, acknowledge, unwanted
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import Outcome, operations
 from tests.claims.judges import Broken
@@ -40,13 +40,13 @@ class Withdrawing:
         """This node's replica has come so far."""
         if state.number > self.state.number:
             self.state = state
-            self.life.hear(Unwanted(keys=state.unwanted))
-            self.world.act(self.turn, self.world.now + HEED_S + 0.01, life=self.life)
+            self.life.hear(CancelsChanged(keys=state.unwanted))
+            self.world.act(self.turn, self.world.now + STOP_WAIT_S + 0.01, life=self.life)
 
     def turn(self) -> None:
         if not self.state.number:
             return
-        orders = self.withdrawals.look(self.state, self._in_hand, self.world.now)
+        orders = self.withdrawals.update(self.state, self._in_hand, self.world.now)
         for key in orders.interrupt:
             if self.world.chance.random() < HEEDS or not self.life.runners.runs_now(key):
                 self._stop(key)
@@ -66,12 +66,12 @@ class Withdrawing:
         if session > self._told[0]:
             self.withdrawals.renewed()
         report = self.withdrawals.report()
-        if self._is_telling or not (report.begun or (session, report.number) > self._told):
+        if self._is_telling or not (report.started or (session, report.number) > self._told):
             return
         self._is_telling = True
 
         def arrived() -> None:
-            self.world.ledger.order(looked(session, report.number, report.begun))
+            self.world.ledger.order(acknowledge(session, report.number, report.started))
             self.world.act(answered, life=self.life)
 
         def answered() -> None:
@@ -123,7 +123,7 @@ class Cancelling:
         state = self.ledger.cancels.state
         self.world.send(life, lambda: self.world.act(lambda: life.withdrawing.applied(state), life=life))
 
-    def _await(self, key: int, number: int, before: Known, until: float) -> None:
+    def _await(self, key: int, number: int, before: LedgerFacts, until: float) -> None:
         sessions = [one for one, session in self.ledger.machine.sessions.items() if session.open]
         left = silent(self.ledger.cancels.state, number, sessions[1:])  # the first is the leader's own
         if left and self.world.now < until:
@@ -131,7 +131,7 @@ class Cancelling:
             self.world.act(lambda: self._await(key, number, before, until), at)
             return
         excused = {life for life in self.world.lives if not self._whose(life.session)[1]}
-        begun, then = self.ledger.cancels.state.begun, self._known(key)
+        begun, then = self.ledger.cancels.state.started, self._known(key)
 
         def mark() -> None:
             if not left and may_be_marked(then, begun, self._whose):
@@ -144,11 +144,11 @@ class Cancelling:
             names = {str(session) for session in left}
             attempt = max(before.attempt, then.attempt)
             now = self._known(key)
-            self._judge(verdict(now, begun, self._whose, silent_nodes=names, attempt=attempt), now, excused)
+            self._judge(decide_answer(now, begun, self._whose, silent_nodes=names, attempt=attempt), now, excused)
 
         self.world.act(mark)
 
-    def _judge(self, told: Cancellation, known: Known, excused: set[Life]) -> None:
+    def _judge(self, told: Cancellation, known: LedgerFacts, excused: set[Life]) -> None:
         key = told.key
         self.world.trace(f"told: {told}")
         self.world.witness.checks[f"told: {told.state.value}"] += 1
@@ -175,9 +175,9 @@ class Cancelling:
         task = life.core._store.tasks.get(key)
         return not life.is_alive or (task is not None and task.is_superseded)
 
-    def _known(self, key: int) -> Known:
+    def _known(self, key: int) -> LedgerFacts:
         machine = self.ledger.machine
-        return Known(
+        return LedgerFacts(
             key=key,
             outcome=machine.executed.outcome(key),
             claim=machine.claims.get(key),

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping
 
 from quorate.cluster.engine.life.claimed_task import Record
-from quorate.cluster.engine.life.events import Adopted, Arrived, Event
+from quorate.cluster.engine.life.events import Event, RecordsArrived, RunsAdopted
 from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
 from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import ClaimKind, Outcome
@@ -30,7 +30,7 @@ class Deliveries:
         self._ledger = ledger
 
     def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
-        if isinstance(event, Arrived | Adopted):
+        if isinstance(event, RecordsArrived | RunsAdopted):
             self._records |= {(record.place, record.offset): record for record in event.records}
         for each in instructions:
             if isinstance(each, Complete | GiveBack):

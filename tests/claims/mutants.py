@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, Whose
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, SessionLookup
 from quorate.cluster.engine.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.engine.life.batches import Batches
 from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
@@ -160,7 +160,7 @@ def _complete_unfinished(self: Steps, task: ClaimedTask) -> None:
 
 
 def _forget_doubles(self: NodeEvents, task: ClaimedTask, origin: object) -> None:
-    task.doubles = [record for record in task.doubles if origin not in (None, record.place.origin)]
+    task.duplicates = [record for record in task.duplicates if origin not in (None, record.place.origin)]
 
 
 def _claims_of_closed_sessions(self: NodeEvents, session: int) -> None:
@@ -177,7 +177,7 @@ def _looked_at_once(self: CancelledTasks) -> CancelReport:
     return CancelReport(self._number, ())
 
 
-def _mark_whatever_has_no_claim(known: Known, begun: Mapping[int, int], whose: Whose) -> bool:
+def _mark_whatever_has_no_claim(known: LedgerFacts, begun: Mapping[int, int], whose: SessionLookup) -> bool:
     return known.outcome is None and (known.claim is None or not known.claim.standing())
 
 
@@ -222,7 +222,7 @@ MUTANTS: dict[str, Mutant] = {
     "lost-runs-again": _mutant(Steps, "store_retry", _same_attempt_again),
     "lost-is-released": _mutant(Steps, "store_retry", _release_what_ran),
     "completed-instead-of-given-back": _mutant(Steps, "drop", _complete_unfinished),
-    "revoked-doubles-are-forgotten": _mutant(NodeEvents, "_give_back_doubles", _forget_doubles),
+    "revoked-doubles-are-forgotten": _mutant(NodeEvents, "_give_back_duplicates", _forget_doubles),
     "claims-of-closed-sessions": _mutant(NodeEvents, "session_opened", _claims_of_closed_sessions),
 }
 OF_CANCELLATIONS: dict[str, Mutant] = {

@@ -9,28 +9,28 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, assert_never
 
 from quorate.cluster.engine.life.events import (
-    Claimed,
+    ClaimAnswered,
     DoubtAnswered,
     Event,
-    Executed,
     FailAnswered,
-    Kept,
-    Lease,
+    LeaseChanged,
+    MarkAnswered,
     ReleaseAnswered,
     SessionOpened,
     Stopping,
     Tick,
+    WriteAcked,
 )
 from quorate.cluster.engine.life.instructions import (
     Check,
     Claim,
     Complete,
     Doubt,
-    Execute,
-    ExecuteUnclaimed,
     Fail,
     GiveBack,
     Instruction,
+    MarkClaimed,
+    MarkUnclaimed,
     Release,
     Run,
     Stop,
@@ -106,15 +106,15 @@ class Life:
                 self.ask(operations.release(pairs), pairs, lambda keys, said: ReleaseAnswered(keys=keys, owns=said))
             case Fail(pairs=pairs):
                 self.ask(operations.fail(pairs), pairs, lambda keys, said: FailAnswered(keys=keys, owns=said))
-            case Execute(pairs=pairs, outcome=outcome):
+            case MarkClaimed(pairs=pairs, outcome=outcome):
                 self.ask(
-                    operations.execute(pairs, outcome), pairs, lambda keys, said: Executed(keys=keys, answers=said)
+                    operations.execute(pairs, outcome), pairs, lambda keys, said: MarkAnswered(keys=keys, answers=said)
                 )
-            case ExecuteUnclaimed(keys=keys, outcome=outcome):
+            case MarkUnclaimed(keys=keys, outcome=outcome):
                 self.ask(
                     operations.execute(keys, outcome),
                     [(key, 0) for key in keys],
-                    lambda keys, said: Executed(keys=keys, answers=said),
+                    lambda keys, said: MarkAnswered(keys=keys, answers=said),
                 )
             case Doubt(key=key, why=why):
                 self.ask(
@@ -147,11 +147,11 @@ class Life:
             case _:
                 assert_never(instruction)
 
-    def claimed(self, keys: list[int], said: list[ClaimAnswer]) -> Claimed:
+    def claimed(self, keys: list[int], said: list[ClaimAnswer]) -> ClaimAnswered:
         held = [key for key, each in zip(keys, said, strict=True) if each.kind is ClaimKind.HELD]
         claims = [self.world.ledger.machine.claims.get(key) for key in held]
         doubted = {each.key for each in claims if each is not None and each.state is ClaimState.IN_DOUBT}
-        return Claimed(keys=keys, answers=said, doubted=doubted)
+        return ClaimAnswered(keys=keys, answers=said, doubted=doubted)
 
     def retry_of(self, instruction: StoreRetry) -> Callable[[], None]:
         record = self.core.record(instruction.key)
@@ -174,7 +174,7 @@ class Life:
             if self.world.chance.random() < 0.05:
                 self.world.send(self, arrived)
             else:
-                self.world.act(lambda: self.hear(Kept(keys=[key])), life=self)
+                self.world.act(lambda: self.hear(WriteAcked(keys=[key])), life=self)
 
         self.world.send(self, arrived)
 
@@ -240,7 +240,7 @@ class Life:
         self.lease_until = max(self.lease_until, until)
         if self.was_told_lease_ends and self.lease_until - KILL_S > self.world.now:
             self.was_told_lease_ends = False
-            self.hear(Lease(is_held=True))
+            self.hear(LeaseChanged(is_held=True))
         self.watch_lease()
 
     def watch_lease(self) -> None:
@@ -250,7 +250,7 @@ class Life:
         def near() -> None:
             if until == self.lease_until and not self.was_told_lease_ends:
                 self.was_told_lease_ends = True
-                self.hear(Lease(is_held=False))
+                self.hear(LeaseChanged(is_held=False))
 
         self.world.act(near, until - KILL_S, life=self)
         self.world.act(self.runners.lease_ends, until)

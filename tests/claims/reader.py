@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record
-from quorate.cluster.engine.life.events import Adopted, Arrived, Endings, Revoked
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd
+from quorate.cluster.engine.life.events import RecordsArrived, Revoked, RunsAdopted, RunsEnded
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import NODE_DEATHS
@@ -107,13 +107,13 @@ class Reader:
         )
         claim = None if is_lagging else machine.claims.get(key)
         [event] = self.sorter.events(records, {} if claim is None else {key: claim})
-        if isinstance(event, Arrived):
-            self.life.hear(Arrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
+        if isinstance(event, RecordsArrived):
+            self.life.hear(RecordsArrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
             return
         task = Task(key, key, 0, terms.guarantee.value, b"")
-        self.life.hear(Adopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
+        self.life.hear(RunsAdopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
         if key in self.life.withdrawing.state.unwanted:
-            self.life.hear(Endings(endings=[Ended(key, Ending.CANCELLED)]))
+            self.life.hear(RunsEnded(endings=[RunEnd(key, Ending.CANCELLED)]))
         else:
             self.life.runners.offer(task._replace(attempt=1), 0)
 

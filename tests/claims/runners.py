@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.life.claimed_task import Ended
-from quorate.cluster.engine.life.events import CheckAnswered, Endings, Event, Succeeded
+from quorate.cluster.engine.life.claimed_task import RunEnd
+from quorate.cluster.engine.life.events import CheckAnswered, Event, RunsEnded, RunsSucceeded
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.executor import Task
 from tests.claims.kafka import uncounted_of
@@ -82,7 +82,7 @@ class Runners:
             case "done" if not run.is_over:
                 self.over(run)
                 results = [b"r"] if self.world.chance.random() < 0.3 else ()
-                self.tell(run, Succeeded(keys=[run.task.key], results=results))
+                self.tell(run, RunsSucceeded(keys=[run.task.key], results=results))
             case "failed":
                 self.end(run, Ending.FAILED)
             case "died":
@@ -113,8 +113,8 @@ class Runners:
         retry: float | None = None
         if record is not None and (run.task.attempt or 1) - uncounted_of(record) < ATTEMPTS_MAX:
             retry = self.world.chance.uniform(0, 5)
-        ended = Ended(key=run.task.key, ending=ending, error=ending.value, retry_after_s=retry)
-        self.tell(run, Endings(endings=[ended]))
+        ended = RunEnd(key=run.task.key, ending=ending, error=ending.value, retry_after_s=retry)
+        self.tell(run, RunsEnded(endings=[ended]))
 
     def tell(self, run: SimRun, event: Event) -> None:
         def told() -> None:

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.life.events import Claimed, DoubtAnswered, Executed, FailAnswered, ReleaseAnswered
-from quorate.cluster.engine.life.instructions import Claim, Doubt, Execute, ExecuteUnclaimed, Fail, Release
+from quorate.cluster.engine.life.events import ClaimAnswered, DoubtAnswered, FailAnswered, MarkAnswered, ReleaseAnswered
+from quorate.cluster.engine.life.instructions import Claim, Doubt, Fail, MarkClaimed, MarkUnclaimed, Release
 from quorate.cluster.engine.life.ledger_calls import AGAIN_S, CALL_KEYS_MAX, GATHER_S, UNAWAITED_GATHER_S, LedgerCalls
 from quorate.consensus import Claim as Entry
 from quorate.consensus import ClaimKind, ConsensusError, Decision, ExecuteAnswer, NoQuorum, OutcomeUnknown, operations
@@ -100,7 +100,7 @@ def test_claims_of_many_records_are_one_call_that_leaves_at_once_and_whose_answe
     story = Story()
     assert story.send(Claim(pairs=[(1, 0)]), Claim(pairs=[(2, 0)])) == ["claim"]
     [event] = story.answer()
-    assert isinstance(event, Claimed)
+    assert isinstance(event, ClaimAnswered)
     assert [(answer.kind, answer.attempt) for answer in event.answers] == [(ClaimKind.GO, 1)] * 2
     assert story.heard == 1
 
@@ -112,16 +112,16 @@ def test_each_sort_of_answer_becomes_its_event() -> None:
     story.send(
         Release(pairs=[(1, 1)]),
         Fail(pairs=[(2, 1)]),
-        Execute(pairs=[(3, 1)], outcome="dead"),
-        ExecuteUnclaimed(keys=[7], outcome="done"),
+        MarkClaimed(pairs=[(3, 1)], outcome="dead"),
+        MarkUnclaimed(keys=[7], outcome="done"),
         Doubt(key=4, why="who knows"),
     )
     events = [event for _ in range(5) for event in story.answer()]
     assert events == [
         ReleaseAnswered(keys=[1], owns=[True]),
         FailAnswered(keys=[2], owns=[True]),
-        Executed(keys=[3], answers=[ExecuteAnswer.NEW], outcome="dead"),
-        Executed(keys=[7], answers=[ExecuteAnswer.NEW], outcome="done"),
+        MarkAnswered(keys=[3], answers=[ExecuteAnswer.NEW], outcome="dead"),
+        MarkAnswered(keys=[7], answers=[ExecuteAnswer.NEW], outcome="done"),
         DoubtAnswered(keys=[4], doubted={4}),
     ]
     assert story.desk.driver.machine.executed.outcome(3) == "dead"
@@ -130,8 +130,8 @@ def test_each_sort_of_answer_becomes_its_event() -> None:
 
 def test_marks_gather_a_moment_after_each_call() -> None:
     story = Story()
-    assert story.send(Execute(pairs=[(1, 0)], outcome="done")) == ["execute"]
-    assert story.send(Execute(pairs=[(2, 0)], outcome="done")) == ["execute"]
+    assert story.send(MarkClaimed(pairs=[(1, 0)], outcome="done")) == ["execute"]
+    assert story.send(MarkClaimed(pairs=[(2, 0)], outcome="done")) == ["execute"]
     assert 0 < story.asking.wait_s(story.now, 1.0) <= GATHER_S
     story.now += GATHER_S
     assert story.send() == ["execute", "execute"]
@@ -141,10 +141,10 @@ def test_marks_gather_a_moment_after_each_call() -> None:
 def test_marks_that_nothing_waits_for_are_sent_less_often(is_awaited_later: bool) -> None:
     story = Story()
     story.asking.is_awaited = False
-    assert story.send(ExecuteUnclaimed(keys=[1], outcome="done")) == ["execute"]
+    assert story.send(MarkUnclaimed(keys=[1], outcome="done")) == ["execute"]
     story.answer()
     story.now += GATHER_S
-    assert story.send(ExecuteUnclaimed(keys=[2], outcome="done")) == []
+    assert story.send(MarkUnclaimed(keys=[2], outcome="done")) == []
     assert story.asking.wait_s(story.now, 1.0) == pytest.approx(UNAWAITED_GATHER_S - GATHER_S)
     if is_awaited_later:
         story.asking.is_awaited = True
@@ -197,7 +197,7 @@ def test_a_held_key_that_is_in_doubt_is_told_as_such() -> None:
 def test_calls_are_few_and_of_bounded_size() -> None:
     story = Story()
     keys = range(1, 1 + 6 * CALL_KEYS_MAX)
-    assert len(story.send(ExecuteUnclaimed(keys=keys, outcome="done"))) == 4
+    assert len(story.send(MarkUnclaimed(keys=keys, outcome="done"))) == 4
     assert story.asking.wait_s(story.now, 1.0) > 0, "what has no room waits for an answer, not in circles"
     sizes = [call.size_bytes for _, call, _ in story.desk.waiting]
     assert max(sizes) < 60_000

@@ -10,26 +10,26 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record, State, Terms
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd, State, Terms
 from quorate.cluster.engine.life.events import (
-    Adopted,
-    Arrived,
+    CancelsChanged,
     CheckAnswered,
-    Claimed,
+    ClaimAnswered,
     DoubtAnswered,
-    Endings,
-    Executed,
     FailAnswered,
     FastPathBusy,
-    Kept,
-    Lease,
+    LeaseChanged,
+    MarkAnswered,
+    RecordsArrived,
     ReleaseAnswered,
     Revoked,
+    RunsAdopted,
+    RunsEnded,
+    RunsSucceeded,
     SessionOpened,
     Stopping,
-    Succeeded,
     Tick,
-    Unwanted,
+    WriteAcked,
 )
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import (
@@ -37,11 +37,11 @@ from quorate.cluster.engine.life.instructions import (
     Claim,
     Complete,
     Doubt,
-    Execute,
-    ExecuteUnclaimed,
     Fail,
     GiveBack,
     Instruction,
+    MarkClaimed,
+    MarkUnclaimed,
     Release,
     Run,
     Stop,
@@ -82,12 +82,12 @@ def run(attempt: int, key: int = 1, *, session: int = SESSION) -> Run:
     return Run(tasks=[task(attempt, key)._replace(lease=session)], session=session)
 
 
-def claimed(kind: ClaimKind, attempt: int = 1, *, key: int = 1, session: int = SESSION) -> Claimed:
-    return Claimed(keys=[key], answers=[ClaimAnswer(kind=kind, attempt=attempt, session=session)])
+def claimed(kind: ClaimKind, attempt: int = 1, *, key: int = 1, session: int = SESSION) -> ClaimAnswered:
+    return ClaimAnswered(keys=[key], answers=[ClaimAnswer(kind=kind, attempt=attempt, session=session)])
 
 
-def ended(ending: Ending, retry_after_s: float | None = None) -> Endings:
-    return Endings(endings=[Ended(key=1, ending=ending, error="why", retry_after_s=retry_after_s)])
+def ended(ending: Ending, retry_after_s: float | None = None) -> RunsEnded:
+    return RunsEnded(endings=[RunEnd(key=1, ending=ending, error="why", retry_after_s=retry_after_s)])
 
 
 class Flow:
@@ -98,7 +98,7 @@ class Flow:
         self.now = 100.0
         self.hear(SessionOpened(session=SESSION))
         if records:
-            self.hear(Arrived(records=records))
+            self.hear(RecordsArrived(records=records))
 
     def hear(self, *events: object) -> list[Instruction]:
         out: list[Instruction] = []
@@ -116,19 +116,19 @@ class Flow:
 
 
 def execute(outcome: str = "done", attempt: int = 1) -> list[Instruction]:
-    return [Execute(pairs=[(1, attempt)], outcome=outcome)]
+    return [MarkClaimed(pairs=[(1, attempt)], outcome=outcome)]
 
 
 DONE_OFFSET: list[Instruction] = [Complete(place=PLACE, offsets=[10])]
 GIVEN_BACK: list[Instruction] = [GiveBack(place=PLACE, offsets=[10])]
-NEW = Executed(keys=[1], answers=[ExecuteAnswer.NEW])
+NEW = MarkAnswered(keys=[1], answers=[ExecuteAnswer.NEW])
 
 
 def test_a_first_undisturbed_run_is_claimed_run_marked_and_completed_in_this_order() -> None:
     flow = Flow()
-    assert flow.hear(Arrived(records=[record()])) == [Claim(pairs=[(1, 0)])]
+    assert flow.hear(RecordsArrived(records=[record()])) == [Claim(pairs=[(1, 0)])]
     assert flow.hear(claimed(ClaimKind.GO)) == [run(1)]
-    assert flow.hear(Succeeded(keys=[1])) == execute()
+    assert flow.hear(RunsSucceeded(keys=[1])) == execute()
     assert flow.hear(NEW) == DONE_OFFSET
     assert len(flow.core) == 0
 
@@ -136,8 +136,8 @@ def test_a_first_undisturbed_run_is_claimed_run_marked_and_completed_in_this_ord
 def test_a_result_is_stored_before_the_mark() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.GO))
-    assert flow.hear(Succeeded(keys=[1], results=[b"r"])) == [StoreResults(keys=(1,), results=(b"r",))]
-    assert flow.hear(Kept(keys=[1])) == execute()
+    assert flow.hear(RunsSucceeded(keys=[1], results=[b"r"])) == [StoreResults(keys=(1,), results=(b"r",))]
+    assert flow.hear(WriteAcked(keys=[1])) == execute()
 
 
 def test_a_check_always_wanted_comes_before_the_first_run() -> None:
@@ -157,13 +157,13 @@ def test_what_may_have_had_its_effect_is_checked_and_marked_if_it_had(kind: Clai
 def test_after_a_lost_ledger_old_keys_are_checked_first_and_new_ones_are_not() -> None:
     flow = Flow()
     flow.core.lose_ledger(2)
-    flow.hear(Arrived(records=[record(), record(2, offset=11)]))
+    flow.hear(RecordsArrived(records=[record(), record(2, offset=11)]))
     assert flow.hear(claimed(ClaimKind.GO)) == [Check(tasks=[task(1)])]
     assert flow.hear(CheckAnswered(key=1, answer=Answer.DONE)) == execute()
     assert flow.hear(claimed(ClaimKind.GO, key=2)) == [run(1, key=2)]
     flow = Flow()
     flow.core.lose_ledger(2)
-    flow.hear(Arrived(records=[record(terms=MOST)]))
+    flow.hear(RecordsArrived(records=[record(terms=MOST)]))
     assert flow.hear(claimed(ClaimKind.GO)) == [run(1)]
 
 
@@ -205,7 +205,7 @@ def test_a_failure_is_its_retry_record_then_fail_then_the_offset() -> None:
     assert flow.hear(ended(Ending.FAILED, 3.0)) == [
         StoreRetry(key=1, attempt=1, after_s=3.0, is_counted=True, error="why")
     ]
-    assert flow.hear(Kept(keys=[1])) == [Fail(pairs=[(1, 1)])]
+    assert flow.hear(WriteAcked(keys=[1])) == [Fail(pairs=[(1, 1)])]
     assert flow.hear(FailAnswered(keys=[1], owns=[True])) == DONE_OFFSET
 
 
@@ -213,7 +213,7 @@ def test_a_failure_without_a_retry_is_dead_before_it_is_marked() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.GO, 4))
     assert flow.hear(ended(Ending.FAILED)) == [StoreDead(key=1, attempt=4, reason="why", error="why")]
-    assert flow.hear(Kept(keys=[1])) == execute("dead", 4)
+    assert flow.hear(WriteAcked(keys=[1])) == execute("dead", 4)
 
 
 def test_a_lost_run_costs_no_attempt_and_does_not_run_again_under_its_number() -> None:
@@ -235,7 +235,7 @@ def test_a_task_that_never_started_is_released_and_then_given_back(terms: Terms,
 
 def test_a_cancelled_task_that_never_started_is_claimed_again_and_marked() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), Unwanted(keys={1}), ended(Ending.RETURNED))
+    flow.hear(claimed(ClaimKind.GO), CancelsChanged(keys={1}), ended(Ending.RETURNED))
     assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
     assert flow.hear(claimed(ClaimKind.GO, 2)) == execute("cancelled", 2)
 
@@ -248,7 +248,7 @@ def test_a_cancelled_run_is_marked_cancelled() -> None:
 
 def test_an_unwanted_task_is_marked_where_it_would_run() -> None:
     flow = Flow(record(terms=LEAST))
-    assert flow.hear(Unwanted(keys={1})) == []
+    assert flow.hear(CancelsChanged(keys={1})) == []
     assert flow.hear(claimed(ClaimKind.GO)) == execute("cancelled")
     assert flow.hear(NEW) == DONE_OFFSET
 
@@ -256,7 +256,7 @@ def test_an_unwanted_task_is_marked_where_it_would_run() -> None:
 def test_an_unwanted_task_that_may_have_had_its_effect_is_checked_before_it_is_called_cancelled() -> None:
     for answer, outcome in ((Answer.DONE, "done"), (Answer.NOT_DONE, "cancelled")):
         flow = Flow(record())
-        flow.hear(Unwanted(keys={1}))
+        flow.hear(CancelsChanged(keys={1}))
         assert flow.hear(claimed(ClaimKind.RECOVER, 2)) == [Check(tasks=[task(2)])]
         assert flow.hear(CheckAnswered(key=1, answer=answer)) == execute(outcome, 2)
 
@@ -265,13 +265,13 @@ def test_an_unwanted_task_that_may_have_had_its_effect_is_checked_before_it_is_c
 @pytest.mark.parametrize("ending", [Ending.CANCELLED, Ending.FAILED, Ending.DIED, Ending.LOST])
 def test_an_unwanted_run_that_did_not_succeed_is_not_tried_again(terms: Terms, ending: Ending) -> None:
     flow = Flow(record(terms=terms))
-    flow.hear(claimed(ClaimKind.GO), Unwanted(keys={1}))
+    flow.hear(claimed(ClaimKind.GO), CancelsChanged(keys={1}))
     assert flow.hear(ended(ending, 1.0)) == execute("cancelled")
 
 
 def test_of_an_unwanted_exactly_once_run_the_next_claim_asks_its_check() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), Unwanted(keys={1}))
+    flow.hear(claimed(ClaimKind.GO), CancelsChanged(keys={1}))
     (retry,) = flow.hear(ended(Ending.CANCELLED))
     assert isinstance(retry, StoreRetry)
     assert (retry.after_s, retry.is_counted) == (0.0, False)
@@ -279,8 +279,8 @@ def test_of_an_unwanted_exactly_once_run_the_next_claim_asks_its_check() -> None
 
 def test_an_unwanted_run_that_succeeds_is_done() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), Unwanted(keys={1}))
-    assert flow.hear(Succeeded(keys=[1])) == execute()
+    flow.hear(claimed(ClaimKind.GO), CancelsChanged(keys={1}))
+    assert flow.hear(RunsSucceeded(keys=[1])) == execute()
 
 
 def test_what_expired_before_it_began_is_marked_so_and_after_an_attempt_that_ran_it_is_dead() -> None:
@@ -305,7 +305,7 @@ def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> No
         assert flow.hear(claimed(kind, 2)) == [
             StoreDead(key=1, attempt=2, reason=why, error=why, outcome=Outcome.ABANDONED)
         ]
-        assert flow.hear(Kept(keys=[1])) == execute("abandoned", 2)
+        assert flow.hear(WriteAcked(keys=[1])) == execute("abandoned", 2)
     flow = Flow(record(terms=MOST))
     flow.hear(claimed(ClaimKind.GO))
     assert flow.hear(ended(Ending.LOST, 1.0)) == [
@@ -317,7 +317,7 @@ def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> No
             outcome=Outcome.ABANDONED,
         )
     ]
-    assert flow.hear(Kept(keys=[1])) == execute("abandoned")
+    assert flow.hear(WriteAcked(keys=[1])) == execute("abandoned")
     assert flow.hear(NEW) == DONE_OFFSET
 
 
@@ -332,7 +332,7 @@ def test_what_an_operator_let_run_again_runs_without_a_check(guarantee: Guarante
 def test_the_word_of_an_operator_covers_one_run() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.RESOLVED, 2), ended(Ending.RETURNED), ReleaseAnswered(keys=[1], owns=[False]))
-    flow.hear(Arrived(records=[record()]))
+    flow.hear(RecordsArrived(records=[record()]))
     assert flow.hear(claimed(ClaimKind.RECOVER, 3)) == [Check(tasks=[task(3)])]
 
 
@@ -398,9 +398,9 @@ def test_a_suspect_is_not_blamed_for_a_claim_of_an_earlier_record_or_for_a_sessi
 
 def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:
     flow = Flow()
-    assert flow.hear(FastPathBusy(is_busy=True), Arrived(records=[suspect(1), suspect(2)])) == []
+    assert flow.hear(FastPathBusy(is_busy=True), RecordsArrived(records=[suspect(1), suspect(2)])) == []
     assert flow.hear(FastPathBusy(is_busy=False)) == [Claim(pairs=[(1, 3)])]
-    assert flow.hear(claimed(ClaimKind.GO, 4), Succeeded(keys=[1])) == execute(attempt=4)
+    assert flow.hear(claimed(ClaimKind.GO, 4), RunsSucceeded(keys=[1])) == execute(attempt=4)
     assert flow.hear(NEW) == [Complete(place=PLACE, offsets=[1]), Claim(pairs=[(2, 3)])]
     assert flow.core.is_isolating
     flow.hear(claimed(ClaimKind.EXECUTED, key=2))
@@ -410,11 +410,11 @@ def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:
 def test_suspects_that_would_survive_another_death_run_together_but_not_beside_one_in_isolation() -> None:
     patient = replace(LEAST, deaths_max=4)
     flow = Flow()
-    arrived = Arrived(records=[suspect(2, terms=patient), suspect(3, terms=patient)])
+    arrived = RecordsArrived(records=[suspect(2, terms=patient), suspect(3, terms=patient)])
     assert flow.hear(FastPathBusy(is_busy=True), arrived) == [Claim(pairs=[(2, 3), (3, 3)])]
     assert not flow.core.is_isolating
 
-    arrived = Arrived(records=[suspect(1, terms=patient, deaths=3), suspect(4, terms=patient)])
+    arrived = RecordsArrived(records=[suspect(1, terms=patient, deaths=3), suspect(4, terms=patient)])
     assert flow.hear(FastPathBusy(is_busy=False), arrived) == []
     assert flow.hear(claimed(ClaimKind.EXECUTED, key=2)) == [Complete(place=PLACE, offsets=[2])]
     assert flow.hear(claimed(ClaimKind.EXECUTED, key=3)) == [Complete(place=PLACE, offsets=[3]), Claim(pairs=[(1, 3)])]
@@ -423,15 +423,15 @@ def test_suspects_that_would_survive_another_death_run_together_but_not_beside_o
 
 def test_a_long_task_delays_suspects_and_fetching_only_for_a_bounded_time() -> None:
     flow = Flow()
-    flow.hear(FastPathBusy(is_busy=True), Arrived(records=[suspect(1), suspect(2)]))
+    flow.hear(FastPathBusy(is_busy=True), RecordsArrived(records=[suspect(1), suspect(2)]))
     assert flow.tick() == [Claim(pairs=[(1, 3)])]
     assert (flow.now, flow.core.is_isolating, flow.core.state(2)) == (100.0 + EXCLUSIVE_S, False, State.SUSPECTED)
 
 
 def test_a_waiting_suspect_can_be_cancelled_or_left_to_the_next_owner() -> None:
     flow = Flow(suspect(1), suspect(2), suspect(3))
-    assert flow.hear(Unwanted(keys={2})) == [Claim(pairs=[(2, 3)])]
-    assert flow.hear(claimed(ClaimKind.GO, 4, key=2)) == [Execute(pairs=[(2, 4)], outcome="cancelled")]
+    assert flow.hear(CancelsChanged(keys={2})) == [Claim(pairs=[(2, 3)])]
+    assert flow.hear(claimed(ClaimKind.GO, 4, key=2)) == [MarkClaimed(pairs=[(2, 4)], outcome="cancelled")]
     assert flow.hear(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[3])]
     assert 3 not in flow.core
 
@@ -439,7 +439,7 @@ def test_a_waiting_suspect_can_be_cancelled_or_left_to_the_next_owner() -> None:
 @pytest.mark.parametrize(("session", "doubted"), [(9, set()), (9, {1}), (SESSION, {1})])
 def test_a_key_that_is_held_elsewhere_or_in_doubt_is_given_back(session: int, doubted: set[int]) -> None:
     held = [ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=session)]
-    assert Flow(record()).hear(Claimed(keys=[1], answers=held, doubted=doubted)) == GIVEN_BACK
+    assert Flow(record()).hear(ClaimAnswered(keys=[1], answers=held, doubted=doubted)) == GIVEN_BACK
 
 
 def test_a_key_held_by_this_very_session_is_an_answer_that_was_lost_and_released() -> None:
@@ -461,14 +461,14 @@ def test_node_deaths_are_still_counted_when_the_answer_to_a_recovery_was_lost() 
 
 def test_an_overtaken_mark_completes_nothing_and_asks_the_ledger_again() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), Succeeded(keys=[1]))
-    assert flow.hear(Executed(keys=[1], answers=[ExecuteAnswer.OVERTAKEN])) == [Claim(pairs=[(1, 0)])]
+    flow.hear(claimed(ClaimKind.GO), RunsSucceeded(keys=[1]))
+    assert flow.hear(MarkAnswered(keys=[1], answers=[ExecuteAnswer.OVERTAKEN])) == [Claim(pairs=[(1, 0)])]
     assert flow.core.overtaken == 1
 
 
 def test_a_fail_that_is_not_owned_completes_nothing() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), ended(Ending.FAILED, 1.0), Kept(keys=[1]))
+    flow.hear(claimed(ClaimKind.GO), ended(Ending.FAILED, 1.0), WriteAcked(keys=[1]))
     assert flow.hear(FailAnswered(keys=[1], owns=[False])) == [Claim(pairs=[(1, 0)])]
 
 
@@ -483,14 +483,14 @@ def test_a_doubt_that_is_not_owned_completes_nothing() -> None:
 
 def test_a_retry_record_that_comes_before_its_fail_is_answered_is_claimed_after_it() -> None:
     flow = Flow(record())
-    flow.hear(claimed(ClaimKind.GO), ended(Ending.FAILED, 0.0), Kept(keys=[1]))
-    assert flow.hear(Arrived(records=[record(after=1, offset=11)])) == []
+    flow.hear(claimed(ClaimKind.GO), ended(Ending.FAILED, 0.0), WriteAcked(keys=[1]))
+    assert flow.hear(RecordsArrived(records=[record(after=1, offset=11)])) == []
     assert flow.hear(FailAnswered(keys=[1], owns=[True])) == [*DONE_OFFSET, Claim(pairs=[(1, 1)])]
 
 
 def test_further_records_complete_when_the_key_is_final() -> None:
     flow = Flow(record(), record(offset=11), record(after=1, offset=12))
-    flow.hear(claimed(ClaimKind.GO), Succeeded(keys=[1]))
+    flow.hear(claimed(ClaimKind.GO), RunsSucceeded(keys=[1]))
     assert flow.hear(NEW) == [Complete(place=PLACE, offsets=[10, 11, 12])]
 
 
@@ -498,7 +498,7 @@ def test_one_disturbed_task_of_a_batch_leaves_the_others_their_way() -> None:
     flow = Flow(*(record(key, offset=10 + key) for key in (1, 2, 3, 4)))
     go = ClaimAnswer(kind=ClaimKind.GO, attempt=1, session=SESSION)
     held = ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=SESSION - 1)
-    given_back, runs = flow.hear(Claimed(keys=[1, 2, 3, 4], answers=[go, held, go, go]))
+    given_back, runs = flow.hear(ClaimAnswered(keys=[1, 2, 3, 4], answers=[go, held, go, go]))
     assert given_back == GiveBack(place=PLACE, offsets=[12])
     assert isinstance(runs, Run)
     assert [each.key for each in runs.tasks] == [1, 3, 4]
@@ -506,9 +506,9 @@ def test_one_disturbed_task_of_a_batch_leaves_the_others_their_way() -> None:
     assert flow.hear(ended(Ending.LOST)) == [
         StoreRetry(key=1, attempt=1, after_s=0.0, is_counted=False, error="why", rule="")
     ]
-    assert flow.hear(Succeeded(keys=[1, 3, 4])) == [Execute(pairs=[(3, 1), (4, 1)], outcome="done")]
+    assert flow.hear(RunsSucceeded(keys=[1, 3, 4])) == [MarkClaimed(pairs=[(3, 1), (4, 1)], outcome="done")]
     answers = [ExecuteAnswer.OVERTAKEN, ExecuteAnswer.NEW]
-    assert flow.hear(Executed(keys=[3, 4], answers=answers)) == [
+    assert flow.hear(MarkAnswered(keys=[3, 4], answers=answers)) == [
         Complete(place=PLACE, offsets=[14]),
         Claim(pairs=[(3, 0)]),  # the ledger says what becomes of it
     ]
@@ -526,7 +526,7 @@ def test_a_closed_session_stops_what_it_claimed_and_the_next_recovers_it() -> No
 def test_a_success_that_was_faster_than_its_stop_is_told_as_a_late_answer() -> None:
     flow = Flow(record())
     flow.hear(claimed(ClaimKind.GO), SessionOpened(session=6))
-    assert flow.hear(Succeeded(keys=[1])) == execute()
+    assert flow.hear(RunsSucceeded(keys=[1])) == execute()
 
 
 def test_a_claim_that_was_answered_under_a_closed_session_is_not_run() -> None:
@@ -544,16 +544,16 @@ def test_an_answer_of_a_newer_session_is_its_news() -> None:
 def test_of_answers_of_two_sessions_only_those_of_the_newer_one_are_run() -> None:
     flow = Flow(record(), record(2, offset=11))
     answers = [ClaimAnswer(kind=ClaimKind.GO, attempt=1, session=session) for session in (SESSION, 6)]
-    out = flow.hear(Claimed(keys=[1, 2], answers=answers))
+    out = flow.hear(ClaimAnswered(keys=[1, 2], answers=answers))
     assert out == [Claim(pairs=[(1, 0)]), run(1, 2, session=6)]
 
 
 def test_when_the_lease_is_about_to_end_claimed_runs_are_stopped_and_none_begins() -> None:
     flow = Flow(record(), record(2, offset=11))
     flow.hear(claimed(ClaimKind.GO))
-    assert flow.hear(Lease(is_held=False)) == [Stop(keys=[1])]
+    assert flow.hear(LeaseChanged(is_held=False)) == [Stop(keys=[1])]
     assert flow.hear(claimed(ClaimKind.GO, key=2)) == [Release(pairs=[(2, 1)])]
-    assert flow.hear(Lease(is_held=True)) == []
+    assert flow.hear(LeaseChanged(is_held=True)) == []
     assert flow.hear(ended(Ending.DIED, 3.0)) == [
         StoreRetry(key=1, attempt=1, after_s=0.0, is_counted=False, error="why")
     ]
@@ -564,7 +564,7 @@ def test_a_revocation_gives_back_further_records_of_its_origin_and_lets_the_run_
     flow = Flow(record(), record(offset=11), record(offset=12, place=loan))
     flow.hear(claimed(ClaimKind.GO))
     assert flow.hear(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[11])]
-    assert flow.hear(Succeeded(keys=[1])) == execute()
+    assert flow.hear(RunsSucceeded(keys=[1])) == execute()
     assert flow.hear(NEW) == [*DONE_OFFSET, Complete(place=loan, offsets=[12])]
 
 
@@ -578,20 +578,20 @@ def test_a_claim_answered_after_the_revocation_is_released_and_left() -> None:
 
 def test_a_record_that_comes_again_with_a_new_assignment_outlives_the_old_one() -> None:
     flow = Flow(record())
-    flow.hear(Revoked(origin=PLACE.origin), Arrived(records=[record(place=LATER)]), claimed(ClaimKind.GO))
+    flow.hear(Revoked(origin=PLACE.origin), RecordsArrived(records=[record(place=LATER)]), claimed(ClaimKind.GO))
     assert flow.hear(ReleaseAnswered(keys=[1], owns=[True])) == [*GIVEN_BACK, Claim(pairs=[(1, 0)])]
-    flow.hear(claimed(ClaimKind.GO, 2), Succeeded(keys=[1]))
+    flow.hear(claimed(ClaimKind.GO, 2), RunsSucceeded(keys=[1]))
     assert flow.hear(NEW) == [Complete(place=LATER, offsets=[10])]
 
 
 def test_a_first_run_without_a_claim_that_fails_is_claimed_before_its_retry_is_stored() -> None:
     flow = Flow()
-    flow.hear(Adopted(records=[record(terms=LEAST)]))
+    flow.hear(RunsAdopted(records=[record(terms=LEAST)]))
     assert flow.hear(ended(Ending.FAILED, 2.0)) == [Claim(pairs=[(1, 0)])]
     assert flow.hear(claimed(ClaimKind.RECOVER, 3)) == [
         StoreRetry(key=1, attempt=3, after_s=2.0, is_counted=True, error="why")
     ]
-    assert flow.hear(Kept(keys=[1])) == [Fail(pairs=[(1, 3)])]
+    assert flow.hear(WriteAcked(keys=[1])) == [Fail(pairs=[(1, 3)])]
     assert flow.hear(FailAnswered(keys=[1], owns=[True])) == DONE_OFFSET
 
 
@@ -603,25 +603,25 @@ def test_a_retry_record_held_by_this_very_session_ends_the_attempt_that_it_is_th
 
 def test_what_runs_without_a_claim_is_claimed_when_its_partition_is_revoked() -> None:
     flow = Flow()
-    assert flow.hear(Adopted(records=[record(terms=LEAST)], is_revoked=True)) == [Claim(pairs=[(1, 0)])]
+    assert flow.hear(RunsAdopted(records=[record(terms=LEAST)], is_revoked=True)) == [Claim(pairs=[(1, 0)])]
     assert flow.hear(ended(Ending.FAILED, 2.0)) == []
     assert flow.hear(claimed(ClaimKind.GO)) == [StoreRetry(key=1, attempt=1, after_s=2.0, is_counted=True, error="why")]
-    assert flow.hear(Kept(keys=[1])) == [Fail(pairs=[(1, 1)])]
+    assert flow.hear(WriteAcked(keys=[1])) == [Fail(pairs=[(1, 1)])]
 
 
 def test_a_run_without_a_claim_leaves_its_failure_to_who_has_the_key_by_now() -> None:
     flow = Flow()
-    flow.hear(Adopted(records=[record(terms=LEAST)], is_revoked=True), claimed(ClaimKind.HELD, session=9))
+    flow.hear(RunsAdopted(records=[record(terms=LEAST)], is_revoked=True), claimed(ClaimKind.HELD, session=9))
     assert flow.hear(ended(Ending.FAILED, 2.0)) == GIVEN_BACK
     assert len(flow.core) == 0
 
 
 def test_a_success_without_a_claim_is_marked_until_the_mark_counts() -> None:
     flow = Flow()
-    flow.hear(Adopted(records=[record(terms=LEAST)]))
-    marked: list[Instruction] = [ExecuteUnclaimed(keys=[1], outcome="done")]
-    assert flow.hear(Succeeded(keys=[1])) == marked
-    assert flow.hear(Executed(keys=[1], answers=[ExecuteAnswer.OVERTAKEN])) == marked
+    flow.hear(RunsAdopted(records=[record(terms=LEAST)]))
+    marked: list[Instruction] = [MarkUnclaimed(keys=[1], outcome="done")]
+    assert flow.hear(RunsSucceeded(keys=[1])) == marked
+    assert flow.hear(MarkAnswered(keys=[1], answers=[ExecuteAnswer.OVERTAKEN])) == marked
     assert flow.hear(NEW) == DONE_OFFSET
 
 
@@ -634,7 +634,7 @@ def test_a_node_that_stops_gives_back_what_has_not_begun_and_claims_nothing() ->
         *GIVEN_BACK,
         GiveBack(place=PLACE, offsets=[11]),
     ]
-    assert flow.hear(Arrived(records=[record(3)])) == GIVEN_BACK
+    assert flow.hear(RecordsArrived(records=[record(3)])) == GIVEN_BACK
     assert len(flow.core) == 0
 
 
@@ -655,17 +655,17 @@ class Court:
 
     def play(self) -> None:
         self.hear(SessionOpened(session=1))
-        self.hear(Arrived(records=[record(terms=self.terms)]))
+        self.hear(RecordsArrived(records=[record(terms=self.terms)]))
         for _ in range(60):
             self.now += self.chance.choice((0.1, 30.0, 700.0))
             if self.chance.random() < 0.1:
                 self.session += 1
                 self.hear(SessionOpened(session=self.session))
             elif self.chance.random() < 0.1:
-                self.hear(Lease(is_held=self.chance.random() < 0.7))
+                self.hear(LeaseChanged(is_held=self.chance.random() < 0.7))
             elif self.is_given_back:
                 self.settled = self.is_given_back = False
-                self.hear(Arrived(records=[record(terms=self.terms)]))
+                self.hear(RecordsArrived(records=[record(terms=self.terms)]))
             elif self.under_way:
                 self.hear(self.answer(self.under_way.pop(self.chance.randrange(len(self.under_way)))))
             else:
@@ -676,7 +676,7 @@ class Court:
             assert len(self.under_way) == (not waits), f"{state} with {self.under_way}"
 
     def hear(self, event: object) -> None:
-        if not isinstance(event, (SessionOpened, Lease, Tick)):
+        if not isinstance(event, (SessionOpened, LeaseChanged, Tick)):
             self.last = event
         for instruction in self.core.handle(event, self.now):  # type: ignore[arg-type]
             self.judge(instruction)
@@ -698,15 +698,15 @@ class Court:
                 )
             case Run():
                 how = self.chance.choice((None, *Ending))
-                return Succeeded(keys=[1]) if how is None else ended(how, self.chance.choice((None, 1.0)))
+                return RunsSucceeded(keys=[1]) if how is None else ended(how, self.chance.choice((None, 1.0)))
             case Check():
                 answer = self.chance.choice(tuple(Answer))
                 self.may_run = answer is Answer.NOT_DONE
                 return CheckAnswered(key=1, answer=answer)
             case StoreRetry() | StoreDead() | StoreResults():
-                return Kept(keys=[1])
-            case Execute():
-                return Executed(keys=[1], answers=[self.chance.choice(tuple(ExecuteAnswer))])
+                return WriteAcked(keys=[1])
+            case MarkClaimed():
+                return MarkAnswered(keys=[1], answers=[self.chance.choice(tuple(ExecuteAnswer))])
             case Fail():
                 return FailAnswered(keys=[1], owns=[self.chance.random() < 0.5])
             case Release():
@@ -717,33 +717,35 @@ class Court:
 
     def judge(self, instruction: Instruction) -> None:
         match instruction, self.last:
-            case Run(tasks=[run], session=session), Claimed() | CheckAnswered(answer=Answer.NOT_DONE):
+            case Run(tasks=[run], session=session), ClaimAnswered() | CheckAnswered(answer=Answer.NOT_DONE):
                 assert self.may_run
                 assert run.attempt == self.attempt
                 assert run.attempt not in self.ran
                 assert session == self.session
                 assert not (self.terms.guarantee is Guarantee.AT_MOST_ONCE and self.is_recovered)
                 self.ran.add(run.attempt)
-            case Execute(pairs=[(1, attempt)], outcome=outcome), _:
+            case MarkClaimed(pairs=[(1, attempt)], outcome=outcome), _:
                 assert attempt == self.attempt
                 allowed = {
-                    "done": isinstance(self.last, Succeeded | CheckAnswered),
-                    "dead": isinstance(self.last, Kept),
-                    "cancelled": isinstance(self.last, Endings),
-                    "expired": isinstance(self.last, Endings) and not self.is_recovered,
-                    "abandoned": isinstance(self.last, Kept) and self.terms.guarantee is Guarantee.AT_MOST_ONCE,
+                    "done": isinstance(self.last, RunsSucceeded | CheckAnswered),
+                    "dead": isinstance(self.last, WriteAcked),
+                    "cancelled": isinstance(self.last, RunsEnded),
+                    "expired": isinstance(self.last, RunsEnded) and not self.is_recovered,
+                    "abandoned": isinstance(self.last, WriteAcked) and self.terms.guarantee is Guarantee.AT_MOST_ONCE,
                 }
                 assert allowed[outcome]
-            case Fail(pairs=[(1, attempt)]), Kept():
+            case Fail(pairs=[(1, attempt)]), WriteAcked():
                 assert attempt == self.attempt
-            case GiveBack(), ReleaseAnswered() | DoubtAnswered() | Claimed(answers=[ClaimAnswer(kind=ClaimKind.HELD)]):
+            case GiveBack(), ReleaseAnswered() | DoubtAnswered() | ClaimAnswered(
+                answers=[ClaimAnswer(kind=ClaimKind.HELD)]
+            ):
                 self.settled = self.is_given_back = True
             case Complete(), FailAnswered(owns=[True]):
                 self.settled = True
-            case Complete(), Executed(answers=[answer]):
+            case Complete(), MarkAnswered(answers=[answer]):
                 assert answer is not ExecuteAnswer.OVERTAKEN
                 self.settled = True
-            case Complete(), Claimed(answers=[answer]):
+            case Complete(), ClaimAnswered(answers=[answer]):
                 assert answer.kind in (ClaimKind.STALE, ClaimKind.EXECUTED)
                 self.settled = True
             case ((Run() | Fail() | Complete() | GiveBack()), _):
@@ -759,10 +761,10 @@ def test_whatever_is_answered_the_duties_of_order_hold(seed: int) -> None:
 
 def test_an_old_word_changes_nothing() -> None:
     old: Sequence[object] = (
-        Succeeded(keys=[1]),
+        RunsSucceeded(keys=[1]),
         ended(Ending.FAILED, 1.0),
         CheckAnswered(key=1, answer=Answer.DONE),
-        Kept(keys=[1]),
+        WriteAcked(keys=[1]),
         NEW,
         FailAnswered(keys=[1], owns=[True]),
         ReleaseAnswered(keys=[1], owns=[True]),
@@ -777,10 +779,10 @@ def test_a_word_that_fits_no_state_changes_nothing_and_leaves_a_trace() -> None:
     # Given a task that waits for the answer to its claim
     flow = Flow(record(after=1))
     # When it is told the end of a run, as if one had begun; and of a key that is not here
-    assert flow.hear(ended(Ending.FAILED), Kept(keys=[7])) == []
+    assert flow.hear(ended(Ending.FAILED), WriteAcked(keys=[7])) == []
     # Then
     assert flow.core.state(1) is State.CLAIMING
-    assert list(flow.core.strays) == [Stray(1, State.CLAIMING, "Endings"), Stray(7, None, "Kept")]
+    assert list(flow.core.strays) == [Stray(1, State.CLAIMING, "RunsEnded"), Stray(7, None, "WriteAcked")]
     assert flow.core.stray_count == 2
 
 
@@ -789,4 +791,4 @@ def test_the_short_history_of_a_key_can_be_read() -> None:
     flow.hear(
         claimed(ClaimKind.RECOVER, attempt=3), CheckAnswered(key=1, answer=Answer.NOT_DONE), ended(Ending.FAILED, 1.0)
     )
-    assert flow.core.history(1) == ("claiming: Claimed", "checking: CheckAnswered", "running: Endings")
+    assert flow.core.history(1) == ("claiming: ClaimAnswered", "checking: CheckAnswered", "running: RunsEnded")

@@ -10,14 +10,13 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 
-from quorate.cluster.engine.delay.delay_flow import (
-    DelayFlow,
+from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
+from quorate.cluster.engine.delay.delay_instructions import (
     Instruction,
     Move,
     MovingRecord,
     Pause,
     Resume,
-    Routes,
     RunHere,
     TierPartition,
     TierRecord,
@@ -166,17 +165,17 @@ class Node:
 
     def hear(self) -> None:
         if self.unheard:
-            self.flow.kept([self.unheard.pop(self.world.rng.randrange(len(self.unheard)))])
+            self.flow.moves_acked([self.unheard.pop(self.world.rng.randrange(len(self.unheard)))])
 
     def begin(self, run: RunHere) -> None:
         """A run that a former node began, and did not end, is known as such. A record that stands twice on a tier may come again while this
         node runs it: what runs tasks tells that by the key."""
-        keys = {int.from_bytes(step.key, "big") for step in run.steps}
+        keys = {int.from_bytes(step.key, "big") for step in run.records}
         assert run.is_taken_over or not keys & (self.world.begun - self.begun)
         self.world.begun |= keys
         self.begun |= keys
-        self.running += run.steps
-        for step in run.steps:
+        self.running += run.records
+        for step in run.records:
             self.world.append(LANE, step.key, header_of(run.queue) + step.value)
 
     def end(self) -> None:
@@ -213,14 +212,14 @@ class Node:
         for instruction in instructions:
             match instruction:
                 case Move():
-                    self.sent += [(instruction.topic, step) for step in instruction.steps]
+                    self.sent += [(instruction.topic, step) for step in instruction.records]
                 case RunHere():
                     self.begin(instruction)
                 case Pause():
-                    self.paused.add(instruction.spot)
+                    self.paused.add(instruction.tier_partition)
                 case Resume():
-                    self.paused.discard(instruction.spot)
-                    self.positions[instruction.spot] = instruction.offset
+                    self.paused.discard(instruction.tier_partition)
+                    self.positions[instruction.tier_partition] = instruction.offset
         assert len(self.heap) <= self.world.heap_tasks_max
 
 

@@ -61,11 +61,11 @@ def _suspect_only_the_head(self: Index, *arguments: Any) -> RawRecords | None:
 
 def _checkpoint_only_waiting(self: Partition) -> Checkpoint:
     checkpoint = _checkpoint(self)
-    return checkpoint._replace(queues=[one for one in checkpoint.queues if self.lines[one.queue].waiting])
+    return checkpoint._replace(queues=[one for one in checkpoint.queues if self.subqueues[one.queue].waiting])
 
 
 def _oldest_waiting(self: Partition) -> int:
-    return min((line.open.min() for line in self.lines.values() if line.waiting), default=self.position)
+    return min((line.open.min() for line in self.subqueues.values() if line.waiting), default=self.position)
 
 
 def _forget_lent_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool) -> Any:

@@ -1,4 +1,4 @@
-"""One process of a simulated node: the real `FlowThread`, turned by the virtual clock, and the real `Holdings`."""
+"""One process of a simulated node: the real `FlowThread`, turned by the virtual clock, and the real `NodeGrants`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.engine.members.holdings import Holdings, NodeCondition
+from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
@@ -57,7 +57,7 @@ class Node:
         self.shares: dict[str, Share] = {}
         self._turn_s, self._spins = float("inf"), 0
         self._proposal: Future[Any] | None = None
-        self.keys, self.holdings = Replica(world, self), Holdings()
+        self.keys, self.holdings = Replica(world, self), NodeGrants()
         self.inbox = Inbox(partial(self._turn_in, TURN_S))
         self.scanner, self.delayer = Scanner(world, self), Delayer(world)
         self.workers = Workers(world, self, is_special=is_special)
@@ -94,7 +94,7 @@ class Node:
         parts = {
             "tasks": len(tasks) or tasks.held_bytes or tasks._claimed.starting,
             "in flight": queues._in_flight,
-            "index": index.queues or index.waiting or index.hungry or index.size_bytes(),
+            "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,
             "held": len(queues._held) or queues._held.counts,

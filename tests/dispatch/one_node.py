@@ -74,7 +74,7 @@ class OneNode:
     def __init__(self, *, cache_bytes: int = 1 << 20, inherited: int = 0) -> None:
         self.ledger, self.state, self.log, self.now = Reads(), State(), Partition(), 0.0
         self.queues = TaskQueues(self.ledger, self.state, cache_bytes=cache_bytes, first_loan=1)
-        self.queues.hear(Opened(PARTITION, 0, inherited, None, not inherited), *self.time)
+        self.queues.handle_log_event(Opened(PARTITION, 0, inherited, None, not inherited), *self.time)
 
     @property
     def time(self) -> tuple[float, int]:
@@ -90,7 +90,7 @@ class OneNode:
         first = len(self.log.records)
         self.log.records += records
         groups, stop = self.log.read(first, len(self.log.records), 1 << 40)
-        self.queues.hear(Scanned(PARTITION, groups, stop, self.time[1]), *self.time)
+        self.queues.handle_log_event(Scanned(PARTITION, groups, stop, self.time[1]), *self.time)
 
     def dispatch(self, slots: int) -> list[Instruction]:
         return self.queues.dispatch(Capacity(slots), 1 << 30, *self.time)
@@ -110,7 +110,7 @@ class OneNode:
         """Answer each reread once, as the scanner does. Return `instructions` and those that the answers cause."""
         found = list(instructions)
         for request in only(Reread, instructions):
-            found += self.queues.hear(Fetched(request, *self.log.read(*request[3:])), *self.time)
+            found += self.queues.handle_log_event(Fetched(request, *self.log.read(*request[3:])), *self.time)
         return found
 
 

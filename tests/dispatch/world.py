@@ -174,7 +174,7 @@ class World:
                 self.after(stored_s + self.ledger_delay_s(), confirm)
 
     def _keep_orders(self) -> None:
-        for command in self._order_upkeep.look(self.now):
+        for command in self._order_upkeep.poll(self.now):
             self.ledger.append(command)
         self.after(LOOK_S, self._keep_orders)
 

@@ -113,7 +113,7 @@ def _stored(word: str) -> Concerns:
 
 
 def _due(marked: Marked, _flow: Any, due: Any) -> bool:
-    return any(waiting.step.key == marked.record_key for waiting in due)
+    return any(waiting.record.key == marked.record_key for waiting in due)
 
 
 def _step(marked: Marked, _flow: Any, step: Any) -> bool:

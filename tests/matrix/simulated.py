@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.cluster.engine.life.claimed_task import Terms
-from quorate.cluster.engine.life.events import CheckAnswered, Endings, Succeeded
+from quorate.cluster.engine.life.events import CheckAnswered, RunsEnded, RunsSucceeded
 from quorate.cluster.engine.life.fast_path_events import Ending as RunEnding
 from quorate.consensus import Outcome
 from quorate.executor import Guarantee
@@ -284,10 +284,10 @@ class _History:
         do()
 
     def _tell(self, do: Callable[[], None], runners: Runners, run: SimRun, event: object) -> None:
-        if self.course is Course.RESULT and isinstance(event, Succeeded) and not event.results:
+        if self.course is Course.RESULT and isinstance(event, RunsSucceeded) and not event.results:
             runners.tell(run, replace(event, results=[b"r"]))
-        elif self.course is Course.DEAD and isinstance(event, Endings) and event.endings[0].retry_after_s:
-            runners.tell(run, Endings(endings=[event.endings[0]._replace(retry_after_s=None)]))
+        elif self.course is Course.DEAD and isinstance(event, RunsEnded) and event.endings[0].retry_after_s:
+            runners.tell(run, RunsEnded(endings=[event.endings[0]._replace(retry_after_s=None)]))
         else:
             do()
 

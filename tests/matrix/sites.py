@@ -8,14 +8,21 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from quorate.cluster.engine.life.claimed_task import State
-from quorate.cluster.engine.life.events import CheckAnswered, Claimed, DoubtAnswered, Executed, FailAnswered, Kept
+from quorate.cluster.engine.life.events import (
+    CheckAnswered,
+    ClaimAnswered,
+    DoubtAnswered,
+    FailAnswered,
+    MarkAnswered,
+    WriteAcked,
+)
 from quorate.cluster.engine.life.instructions import (
     Claim,
     Complete,
     Doubt,
-    Execute,
-    ExecuteUnclaimed,
     GiveBack,
+    MarkClaimed,
+    MarkUnclaimed,
     Run,
     StoreDead,
     StoreResults,
@@ -52,11 +59,11 @@ def _of(*kinds: type[object]) -> Callable[..., bool]:
 
 
 def _kept(state: State) -> Callable[..., bool]:
-    return lambda life, about: isinstance(about, Kept) and life.core.state(KEY) is state
+    return lambda life, about: isinstance(about, WriteAcked) and life.core.state(KEY) is state
 
 
 def _recovered(life: Life, event: Any) -> bool:
-    return isinstance(event, Claimed) and any(each.kind is ClaimKind.RECOVER for each in event.answers)
+    return isinstance(event, ClaimAnswered) and any(each.kind is ClaimKind.RECOVER for each in event.answers)
 
 
 def _given_back_in_doubt(life: Life, instruction: object) -> bool:
@@ -82,15 +89,15 @@ SITES: Final = {
     "after-ack": Where(site=Site.ACKNOWLEDGED),
     "delivered": Where(site=Site.READ),
     "before-claim": _wants(Claim),
-    "after-claim": _hears(_of(Claimed)),
+    "after-claim": _hears(_of(ClaimAnswered)),
     "before-run": _wants(Run),
     "begun": Where(site=Site.BEGUN, is_after=True),
     "in-effect": Where(site=Site.EFFECT),
     "after-effect": Where(site=Site.EFFECT, is_after=True),
     "after-outcome": _wants(StoreResults),
-    "after-result": _wants(Execute, ExecuteUnclaimed),
-    "mark-sent": _wants(Execute, ExecuteUnclaimed, is_after=True),
-    "mark-committed": _hears(_of(Executed)),
+    "after-result": _wants(MarkClaimed, MarkUnclaimed),
+    "mark-sent": _wants(MarkClaimed, MarkUnclaimed, is_after=True),
+    "mark-committed": _hears(_of(MarkAnswered)),
     "before-offset": _wants(Complete),
     "after-offset": Where(site=Site.COMMIT, is_after=True, fits=_all_committed),
     "before-retry": _wants(StoreRetry),

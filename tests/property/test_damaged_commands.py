@@ -44,7 +44,7 @@ COMMANDS: dict[str, list[Any]] = {
     "unbind": [Opcode.UNBIND, "value"],
     "share": [Opcode.SHARE, SESSION, [["total", 5, 1, 2]]],
     "unwanted": cancels.unwanted([8], is_forced=False),
-    "looked": cancels.looked(SESSION, 1, [8]),
+    "looked": cancels.acknowledge(SESSION, 1, [8]),
     "learn": [labels.OPCODE, "learn", "n", [["h", "", "io-short", "why", 0.1, 0.2, 0.01, 5]]],
     "forget": labels.forget(["n"]),
     "old limit": [legacy_limits.OPCODE, "set", "handler:h", 3, "who"],

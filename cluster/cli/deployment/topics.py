@@ -54,7 +54,7 @@ def topics(
         table.add_column(title, no_wrap=True)
     table.add_column("changes needed")
     for one in found:
-        changes = [f"{one.to_have} partitions"] if one.has_few else []
+        changes = [f"{one.to_have} partitions"] if one.lacks_partitions else []
         changes += [f"{name}={value}{' (optional)' if name in OPTIONAL else ''}" for name, value in one.to_set.items()]
         lacks = "missing" if one.is_missing else one.unknown or ", ".join(changes)
         table.add_row(one.topic, str(one.partitions), str(one.copies), lacks)

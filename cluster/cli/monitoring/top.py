@@ -21,7 +21,7 @@ from quorate.cluster.cli.cluster_command import asks
 from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, moment, seconds
 from quorate.cluster.cli.terminal import PlainConsole, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.activity import Activity, Look, activity
+from quorate.cluster.engine.members.activity import Activity, ClusterSample, activity
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import RunView, TaskFilter
 
@@ -63,7 +63,7 @@ def top(
             before = now
 
 
-def _look(client: Client, failures: bool) -> Look:
+def _look(client: Client, failures: bool) -> ClusterSample:
     """Take a snapshot of the cluster. Raises `Unavailable` if no node answers."""
     nodes = client.nodes()
     if not nodes:
@@ -75,7 +75,7 @@ def _look(client: Client, failures: bool) -> Look:
         except (Unavailable, Refused):  # the other tables are useful without the history
             continue
     runs.sort(key=lambda run: run.ended_ms, reverse=True)
-    return Look(at_s=time.monotonic(), nodes=nodes, lanes=client.lanes(), runs=runs)
+    return ClusterSample(at_s=time.monotonic(), nodes=nodes, lanes=client.lanes(), runs=runs)
 
 
 def _picture(now: Activity, height: int) -> Group:

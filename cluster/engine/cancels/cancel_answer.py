@@ -23,14 +23,14 @@ from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
 
 
-class Whose(Protocol):
+class SessionLookup(Protocol):
     def __call__(self, session: int) -> tuple[str, bool]:
         """Return the name of the session's node, and whether the session is open."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Known:
+class LedgerFacts:
     """The ledger's outcome and claim for one key, if any. All keys below `high_water` have been issued."""
 
     key: int
@@ -46,28 +46,28 @@ class Known:
 
 def silent(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
     """Return the open sessions that have not acknowledged the change with this number."""
-    return [session for session in open_sessions if state.looked.get(session, 0) < number]
+    return [session for session in open_sessions if state.acknowledged.get(session, 0) < number]
 
 
-def may_be_marked(known: Known, begun: Mapping[int, int], whose: Whose) -> bool:
+def may_be_marked(known: LedgerFacts, started: Mapping[int, int], whose: SessionLookup) -> bool:
     """Return whether a task may be marked as cancelled. Call this only after all open sessions have acknowledged.
 
     If true, the task is not running anywhere, and only an earlier attempt can have had an effect.
     """
     if known.outcome is not None or known.key >= known.high_water:
         return False
-    if known.claim is not None and (known.claim.standing() or known.key in begun):
+    if known.claim is not None and (known.claim.standing() or known.key in started):
         return False  # the next claim cancels the task, after its check if it has one
-    session = begun.get(known.key)
+    session = started.get(known.key)
     return session is None or not whose(session)[1]
 
 
-def verdict(
-    known: Known, begun: Mapping[int, int], whose: Whose, *, silent_nodes: Collection[str], attempt: int
+def decide_answer(
+    known: LedgerFacts, started: Mapping[int, int], whose: SessionLookup, *, silent_nodes: Collection[str], attempt: int
 ) -> Cancellation:
     """Return the answer for the caller. `attempt` is the task's last attempt before the cancellation, or 0."""
     key, claim = known.key, known.claim
-    node, is_open = whose(begun[key]) if key in begun else ("", False)
+    node, is_open = whose(started[key]) if key in started else ("", False)
     no_word = (
         f"no reply from {', '.join(sorted(silent_nodes))}, where the task may be running; no other node will start it"
     )

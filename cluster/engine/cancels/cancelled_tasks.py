@@ -1,7 +1,7 @@
 """Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation (pure).
 
 Queued tasks are withdrawn, and running tasks are interrupted. The node acknowledges a change once each of its keys is
-no longer in flight here or is known to keep running: a task that has not stopped within `HEED_S` is reported as
+no longer in flight here or is known to keep running: a task that has not stopped within `STOP_WAIT_S` is reported as
 started. A key stays in flight until its mark is committed, so no other node marks a task as cancelled that has just
 succeeded.
 """
@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorate.cluster.engine.tables.cancels import KEYS_MAX, CancelsState, Wish
+from quorate.cluster.engine.tables.cancels import KEYS_MAX, CancelRequest, CancelsState
 
-HEED_S = 0.5  # the longest wait for a task to stop; a handler that does not catch the interrupt needs milliseconds
+STOP_WAIT_S = 0.5  # the longest wait for a task to stop; a handler that does not catch the interrupt needs milliseconds
 
 # Returns the given keys that are in flight on this node, each with whether it is running or queued in the executor.
 InHand = Callable[[Iterable[int]], Mapping[int, bool]]
@@ -28,17 +28,17 @@ class Interrupts(NamedTuple):
 
 
 class CancelReport(NamedTuple):
-    """Acknowledges all changes up to `number`. `begun` are the keys that had started when they were cancelled."""
+    """Acknowledges all changes up to `number`. `started` are the keys that had started when they were cancelled."""
 
     number: int
-    begun: tuple[int, ...]
+    started: tuple[int, ...]
 
 
 @dataclass(slots=True, kw_only=True)
 class _Withdrawn:
     """A cancelled task in flight. It counts as started if it is still in flight at `until`."""
 
-    wish: Wish
+    wish: CancelRequest
     until: float
     has_begun: bool = False
     is_reported: bool = False
@@ -58,7 +58,7 @@ class CancelledTasks:
 
     @property
     def is_open(self) -> bool:
-        """Whether cancelled tasks are in flight. If so, call `ended` and `look` without waiting for the next change."""
+        """Whether cancelled tasks are in flight. If so, call `ended` and `update` without waiting for the next change."""
         return bool(self._keys)
 
     def ended(self, key: int) -> None:
@@ -66,7 +66,7 @@ class CancelledTasks:
         if (one := self._keys.get(key)) is not None:
             one.has_begun = True
 
-    def look(self, state: CancelsState, in_hand: InHand, now: float) -> Interrupts:
+    def update(self, state: CancelsState, in_hand: InHand, now: float) -> Interrupts:
         orders = Interrupts([], [])
         if state.number != self._number:
             self._number = state.number
@@ -86,19 +86,19 @@ class CancelledTasks:
 
     def reported(self, report: CancelReport) -> None:
         """Record that the ledger has committed the report."""
-        for key in report.begun:
+        for key in report.started:
             self._begun.pop(key, None)
 
     def renewed(self) -> None:
         """Report the started tasks again, because the node has a new session."""
         self._begun.update((key, None) for key, one in self._keys.items() if one.is_reported)
 
-    def _take_back(self, key: int, runs: bool, wish: Wish, orders: Interrupts, now: float) -> None:
+    def _take_back(self, key: int, runs: bool, wish: CancelRequest, orders: Interrupts, now: float) -> None:
         before = self._keys.get(key)
         if before is not None and (before.wish.is_forced or not wish.is_forced):
             return
         has_begun = before is not None and before.has_begun
-        self._keys[key] = _Withdrawn(wish=wish, until=now + HEED_S, has_begun=has_begun)
+        self._keys[key] = _Withdrawn(wish=wish, until=now + STOP_WAIT_S, has_begun=has_begun)
         if runs:
             (orders.kill if wish.is_forced else orders.interrupt).append(key)
 

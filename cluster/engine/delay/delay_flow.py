@@ -5,7 +5,7 @@
                      -> due sooner           -> heap
     read from `near` -> heap
     heap -> due -> RunHere, for short tasks that run when due -> `ran`, or `requeue`
-                -> Move to the task topic, for all others     -> `kept`
+                -> Move to the task topic, for all others     -> `moves_acked`
 
 An offset completes only when Kafka has acknowledged the moved record, or the task has run and is marked. The next owner
 therefore reads again whatever was interrupted. Duplicates have the same key and attempt, and are detected where they
@@ -21,6 +21,16 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from quorate.cluster.engine.delay.delay_instructions import (
+    Instruction,
+    Move,
+    MovingRecord,
+    Pause,
+    Resume,
+    RunHere,
+    TierPartition,
+    TierRecord,
+)
 from quorate.cluster.engine.delay.due_heap import DueHeap
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 from quorate.cluster.values.errors import RecordError
@@ -36,73 +46,6 @@ OPEN_OFFSETS_MAX = 200_000  # per partition; the heap may hold all of them
 ROOM_AGAIN_MS = 20  # the interval between checks for free capacity
 RESUME_AGAIN_MS = 2000  # the Kafka client can lose a seek, so it is repeated until the known record arrives
 CLOCKS_MS = 1000  # how far a previous owner's clock may have been ahead
-
-
-class TierPartition(NamedTuple):
-    """A partition of a delay tier. `assignment` identifies one period of ownership, which alone completes offsets."""
-
-    topic: str
-    partition: int
-    assignment: int
-
-
-class TierRecord(NamedTuple):
-    """A record of a delay tier. `placed_ms` is when it was written, by the clock of the node that wrote it."""
-
-    offset: int
-    placed_ms: int
-    key: bytes | None
-    value: bytes | None
-
-
-class MovingRecord(NamedTuple):
-    """A record that was read from a tier and whose offset is not completed yet."""
-
-    spot: TierPartition
-    offset: int
-    key: bytes
-    value: bytes
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Move:
-    """Write these records to `topic`, and call `kept` once all in-sync replicas have acknowledged them.
-
-    Retry a failed write unless its partition has been revoked.
-    """
-
-    topic: str
-    steps: Sequence[MovingRecord]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunHere:
-    """Offer these due tasks to this node, then call `ran` or `requeue` for each.
-
-    `is_taken_over` is true if a previous owner may have died while running them.
-    """
-
-    queue: QueueId
-    steps: Sequence[MovingRecord]
-    is_taken_over: bool
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pause:
-    """Stop reading the partition until the next `Resume`."""
-
-    spot: TierPartition
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Resume:
-    """Continue reading at `offset`, whether or not the partition is paused."""
-
-    spot: TierPartition
-    offset: int
-
-
-Instruction = Move | RunHere | Pause | Resume
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,11 +88,11 @@ class _Partition:
     wakes_ms: int | None = None
     resumed_ms: int | None = None  # set from a resume until the next record is read
     gap: tuple[int, int] | None = None  # the last gap in the offsets: (expected, received)
-    is_cut: bool = False  # the log was truncated: records already read still fire, but no offset is committed
+    is_truncated: bool = False  # the log was truncated: records already read still fire, but no offset is committed
 
 
 class _Waiting(NamedTuple):
-    step: MovingRecord
+    record: MovingRecord
     delayed: Delayed
 
 
@@ -183,12 +126,14 @@ class DelayFlow:
     def moving(self) -> int:
         return self._moving
 
-    def spots(self) -> list[TierPartition]:
+    def tier_partitions(self) -> list[TierPartition]:
         return list(self._partitions)
 
     def is_moving(self, number: int) -> bool:
         """Return whether a partition with this number has moves that Kafka has not acknowledged."""
-        return any(each.moving for spot, each in self._partitions.items() if spot.partition == number)
+        return any(
+            each.moving for tier_partition, each in self._partitions.items() if tier_partition.partition == number
+        )
 
     def next_ms(self) -> int | None:
         """Return when `tick` should be called next."""
@@ -197,157 +142,167 @@ class DelayFlow:
             hours.append(self._heap.next_ms)
         return min(hours, default=None)
 
-    def assigned(self, spot: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False) -> None:
-        self._partitions[spot] = _Partition(wait_s, now_ms, is_clean)
+    def assigned(
+        self, tier_partition: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False
+    ) -> None:
+        self._partitions[tier_partition] = _Partition(wait_s, now_ms, is_clean)
 
     def leave(self, number: int) -> None:
         """Stop reading and firing the partitions with this number. Moves and runs in progress can still complete."""
-        for spot, partition in self._partitions.items():
-            if spot.partition == number:
+        for tier_partition, partition in self._partitions.items():
+            if tier_partition.partition == number:
                 partition.is_leaving, partition.wakes_ms, partition.resumed_ms = True, None, None
-        self._heap.drop(lambda waiting: waiting.step.spot.partition == number)
+        self._heap.drop(lambda waiting: waiting.record.tier_partition.partition == number)
 
-    def cut(self, spot: TierPartition, fresh: TierPartition, now_ms: int) -> None:
+    def truncated(self, tier_partition: TierPartition, fresh: TierPartition, now_ms: int) -> None:
         """Handle a truncated log, in which new records reuse the offsets of lost ones.
 
         New records belong to the assignment `fresh`. Records that were already read still fire, even if Kafka has lost
         them.
         """
-        former = self._partitions[spot]
-        former.is_cut, former.wakes_ms, former.resumed_ms = True, None, None
+        former = self._partitions[tier_partition]
+        former.is_truncated, former.wakes_ms, former.resumed_ms = True, None, None
         self.assigned(fresh, former.wait_s, now_ms, is_clean=former.is_clean)
         self._partitions[fresh].is_leaving = former.is_leaving
 
-    def revoked(self, spot: TierPartition) -> None:
+    def revoked(self, tier_partition: TierPartition) -> None:
         """Forget a partition and its waiting tasks. The next owner reads them again."""
-        gone = [each for each in self._partitions if each[:2] == spot[:2]]
+        gone = [each for each in self._partitions if each[:2] == tier_partition[:2]]
         for each in gone:
             del self._partitions[each]
         if gone:
-            self._heap.drop(lambda waiting: waiting.step.spot in gone)
+            self._heap.drop(lambda waiting: waiting.record.tier_partition in gone)
 
-    def read(self, spot: TierPartition, records: Sequence[TierRecord], now_ms: int) -> list[Instruction]:
+    def read(self, tier_partition: TierPartition, batch: Sequence[TierRecord], now_ms: int) -> list[Instruction]:
         """Process records of one partition, in offset order."""
-        partition = self._partitions.get(spot)
+        partition = self._partitions.get(tier_partition)
         if partition is None or partition.is_leaving or partition.wakes_ms is not None:
             return []  # records that arrive during a pause are read again later
-        steps: list[tuple[MovingRecord, Delayed]] = []
+        records: list[tuple[MovingRecord, Delayed]] = []
         out: list[Instruction] = []
-        for record in records:
+        for raw in batch:
             expected = partition.next
-            if expected is not None and record.offset < expected:
+            if expected is not None and raw.offset < expected:
                 continue
-            if expected is not None and record.offset > expected and partition.gap != (expected, record.offset):
+            if expected is not None and raw.offset > expected and partition.gap != (expected, raw.offset):
                 # A record fetched before a seek must not cause others to be skipped. A gap that recurs is real.
-                partition.gap = expected, record.offset
-                out.append(Resume(spot=spot, offset=expected))
+                partition.gap = expected, raw.offset
+                out.append(Resume(tier_partition=tier_partition, offset=expected))
                 break
-            step = MovingRecord(spot, record.offset, record.key or b"", record.value or b"")
-            delayed = _decoded(step)
-            wakes_ms = self._wakes_ms(partition, record, delayed, len(steps), now_ms)
+            record = MovingRecord(tier_partition, raw.offset, raw.key or b"", raw.value or b"")
+            delayed = _decoded(record)
+            wakes_ms = self._wakes_ms(partition, raw, delayed, len(records), now_ms)
             if wakes_ms is not None:
-                partition.next, partition.wakes_ms, partition.resumed_ms = record.offset, wakes_ms, None
-                out.append(Pause(spot=spot))
+                partition.next, partition.wakes_ms, partition.resumed_ms = raw.offset, wakes_ms, None
+                out.append(Pause(tier_partition=tier_partition))
                 break
-            partition.window.deliver([record.offset])
-            partition.next, partition.resumed_ms = record.offset + 1, None
+            partition.window.deliver([raw.offset])
+            partition.next, partition.resumed_ms = raw.offset + 1, None
             if isinstance(delayed, RecordError):
-                out.append(self._dead(step, delayed))
+                out.append(self._dead(record, delayed))
             elif delayed.due_ms - now_ms >= NEAR_S * 1000:
-                steps.append((step, delayed))
+                records.append((record, delayed))
             else:
-                out += self._wait(step, delayed)
-        return [*out, *self._climb(steps, now_ms)]
+                out += self._wait(record, delayed)
+        return [*out, *self._climb(records, now_ms)]
 
     def tick(self, now_ms: int) -> list[Instruction]:
         """Fire the due tasks, and resume the partitions whose pause is over."""
         out = self._fire(self._heap.pop(now_ms, max(0, MOVES_MAX - self._moving)))
-        for spot in [spot for spot, each in self._partitions.items() if each.is_cut and not len(each.window)]:
-            del self._partitions[spot]
-        for spot, partition in self._partitions.items():
+        for tier_partition in [
+            tier_partition
+            for tier_partition, each in self._partitions.items()
+            if each.is_truncated and not len(each.window)
+        ]:
+            del self._partitions[tier_partition]
+        for tier_partition, partition in self._partitions.items():
             if partition.wakes_ms is not None and partition.wakes_ms <= now_ms:
                 if self._has_room(partition, 0):
                     partition.wakes_ms, partition.resumed_ms = None, now_ms
                     assert partition.next is not None
-                    out.append(Resume(spot=spot, offset=partition.next))
+                    out.append(Resume(tier_partition=tier_partition, offset=partition.next))
                 else:
                     partition.wakes_ms = now_ms + ROOM_AGAIN_MS
             elif partition.resumed_ms is not None and partition.resumed_ms + RESUME_AGAIN_MS <= now_ms:
                 partition.resumed_ms = now_ms
                 assert partition.next is not None
-                out.append(Resume(spot=spot, offset=partition.next))
+                out.append(Resume(tier_partition=tier_partition, offset=partition.next))
         return out
 
     def _fire(self, due: Sequence[_Waiting]) -> list[Instruction]:
-        open_steps = self._still_needed([(waiting.step, waiting.delayed) for waiting in due])
-        self.counters["fired"] += len(open_steps)
+        needed = self._still_needed([(waiting.record, waiting.delayed) for waiting in due])
+        self.counters["fired"] += len(needed)
         groups: dict[tuple[QueueId, bool], list[MovingRecord]] = {}
-        for step, delayed in open_steps:
-            partition = self._partitions[step.spot]
+        for record, delayed in needed:
+            partition = self._partitions[record.tier_partition]
             is_taken_over = not partition.is_clean and delayed.due_ms <= partition.since_ms + CLOCKS_MS
             group = self._places.queue(delayed), is_taken_over
-            groups.setdefault(group, []).append(step._replace(value=delayed.value))
+            groups.setdefault(group, []).append(record._replace(value=delayed.value))
         out: list[Instruction] = []
-        for (queue, is_taken_over), steps in groups.items():
-            here = self._places.room(queue, len(steps))
+        for (queue, is_taken_over), records in groups.items():
+            here = self._places.room(queue, len(records))
             if here:
-                out.append(RunHere(queue=queue, steps=steps[:here], is_taken_over=is_taken_over))
-            out += self.requeue(queue, steps[here:])
+                out.append(RunHere(queue=queue, records=records[:here], is_taken_over=is_taken_over))
+            out += self.requeue(queue, records[here:])
         return out
 
-    def ran(self, steps: Sequence[MovingRecord]) -> None:
+    def ran(self, records: Sequence[MovingRecord]) -> None:
         """Complete the offsets of tasks that have run on this node and are marked."""
-        for step in steps:
-            self._complete(step)
+        for record in records:
+            self._complete(record)
 
-    def requeue(self, queue: QueueId, steps: Sequence[MovingRecord]) -> list[Move]:
+    def requeue(self, queue: QueueId, records: Sequence[MovingRecord]) -> list[Move]:
         """Move due tasks, whose values are envelopes, to the task topic."""
         header = header_of(queue)
-        return self._moves((self._places.tasks, step._replace(value=header + step.value)) for step in steps)
+        return self._moves((self._places.tasks, record._replace(value=header + record.value)) for record in records)
 
-    def kept(self, steps: Iterable[MovingRecord]) -> None:
+    def moves_acked(self, records: Iterable[MovingRecord]) -> None:
         """Complete the offsets of moved records that Kafka has acknowledged."""
-        for step in steps:
-            self._count_move(step, -1)
-            self._complete(step)
+        for record in records:
+            self._count_move(record, -1)
+            self._complete(record)
 
-    def is_wanted(self, step: MovingRecord) -> bool:
+    def is_wanted(self, record: MovingRecord) -> bool:
         """Return whether to retry a move. If its partition was revoked, count the move as ended and return False."""
-        if step.spot in self._partitions:
+        if record.tier_partition in self._partitions:
             return True
         self._moving -= 1
         return False
 
     def to_commit(self) -> list[tuple[TierPartition, int]]:
         """Return the offsets that have advanced since the last call of `committed`."""
-        whole = [(spot, partition) for spot, partition in self._partitions.items() if not partition.is_cut]
-        found = [(spot, partition.window.to_commit()) for spot, partition in whole]
-        return [(spot, offset) for spot, offset in found if offset is not None]
+        whole = [
+            (tier_partition, partition)
+            for tier_partition, partition in self._partitions.items()
+            if not partition.is_truncated
+        ]
+        found = [(tier_partition, partition.window.to_commit()) for tier_partition, partition in whole]
+        return [(tier_partition, offset) for tier_partition, offset in found if offset is not None]
 
-    def committed(self, spot: TierPartition, offset: int) -> None:
+    def committed(self, tier_partition: TierPartition, offset: int) -> None:
         """Record that the shell has taken over the commit of this offset."""
-        partition = self._partitions.get(spot)
+        partition = self._partitions.get(tier_partition)
         if partition is not None:
             partition.window.committed = offset
 
-    def _wait(self, step: MovingRecord, delayed: Delayed) -> list[Move]:
+    def _wait(self, record: MovingRecord, delayed: Delayed) -> list[Move]:
         """Put the task into the heap. An unreadable task is dead-lettered only here, since a newer node may read it."""
         try:
             self._places.queue(delayed)
         except RecordError as error:
-            return [self._dead(step, error)]
-        self._heap.push(delayed.due_ms, _Waiting(step, delayed), len(step.value))
+            return [self._dead(record, error)]
+        self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))
         return []
 
     def _wakes_ms(
-        self, partition: _Partition, record: TierRecord, delayed: Delayed | RecordError, more: int, now_ms: int
+        self, partition: _Partition, raw: TierRecord, delayed: Delayed | RecordError, more: int, now_ms: int
     ) -> int | None:
         """Return until when to pause the partition, or None to process the record now.
 
         Clocks differ between nodes, so a record never waits for its tier beyond its due time.
         """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
-            leaves = min(leaves_ms(partition.wait_s, record.placed_ms), delayed.due_ms)
+            leaves = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
             if leaves > now_ms + TOGETHER_MS:
                 return leaves
         return None if self._has_room(partition, more) else now_ms + ROOM_AGAIN_MS
@@ -355,53 +310,53 @@ class DelayFlow:
     def _has_room(self, partition: _Partition, more: int) -> bool:
         return not self._heap.is_full and self._moving + more < MOVES_MAX and len(partition.window) < OPEN_OFFSETS_MAX
 
-    def _climb(self, steps: Sequence[tuple[MovingRecord, Delayed]], now_ms: int) -> list[Move]:
-        open_steps = self._still_needed(steps)
-        self.counters["climbed"] += len(open_steps)
+    def _climb(self, records: Sequence[tuple[MovingRecord, Delayed]], now_ms: int) -> list[Move]:
+        needed = self._still_needed(records)
+        self.counters["climbed"] += len(needed)
         return self._moves(
-            (self._places.tier(tier_s(delayed.due_ms - now_ms) or NEAR_S), step) for step, delayed in open_steps
+            (self._places.tier(tier_s(delayed.due_ms - now_ms) or NEAR_S), record) for record, delayed in needed
         )
 
-    def _still_needed(self, steps: Sequence[tuple[MovingRecord, Delayed]]) -> list[tuple[MovingRecord, Delayed]]:
+    def _still_needed(self, records: Sequence[tuple[MovingRecord, Delayed]]) -> list[tuple[MovingRecord, Delayed]]:
         """Return the tasks that are neither executed nor replaced, and complete the offsets of the others."""
-        if not steps:
+        if not records:
             return []
-        keys, kept = [decode_key(step.key) for step, _ in steps], []
-        for (step, delayed), key, is_executed in zip(steps, keys, self._executed(keys), strict=True):
+        keys, needed = [decode_key(record.key) for record, _ in records], []
+        for (record, delayed), key, is_executed in zip(records, keys, self._executed(keys), strict=True):
             if is_executed or self._is_confirmed(replacement_of(key, delayed)):
                 self.counters["dropped"] += 1
-                self._complete(step)
+                self._complete(record)
             else:
-                kept.append((step, delayed))
-        return kept
+                needed.append((record, delayed))
+        return needed
 
-    def _moves(self, steps: Iterable[tuple[str, MovingRecord]]) -> list[Move]:
+    def _moves(self, records: Iterable[tuple[str, MovingRecord]]) -> list[Move]:
         by_topic: dict[str, list[MovingRecord]] = {}
-        for topic, step in steps:
-            self._count_move(step, 1)
-            by_topic.setdefault(topic, []).append(step)
-        return [Move(topic=topic, steps=group) for topic, group in by_topic.items()]
+        for topic, record in records:
+            self._count_move(record, 1)
+            by_topic.setdefault(topic, []).append(record)
+        return [Move(topic=topic, records=group) for topic, group in by_topic.items()]
 
-    def _dead(self, step: MovingRecord, error: RecordError) -> Move:
+    def _dead(self, record: MovingRecord, error: RecordError) -> Move:
         self.counters["undecodable"] += 1
-        topic, value = self._places.dead(str(error), step.value)
-        self._count_move(step, 1)
-        return Move(topic=topic, steps=[step._replace(value=value)])
+        topic, value = self._places.dead(str(error), record.value)
+        self._count_move(record, 1)
+        return Move(topic=topic, records=[record._replace(value=value)])
 
-    def _count_move(self, step: MovingRecord, change: int) -> None:
+    def _count_move(self, record: MovingRecord, change: int) -> None:
         self._moving += change
-        if (partition := self._partitions.get(step.spot)) is not None:
+        if (partition := self._partitions.get(record.tier_partition)) is not None:
             partition.moving += change
 
-    def _complete(self, step: MovingRecord) -> None:
-        partition = self._partitions.get(step.spot)
+    def _complete(self, record: MovingRecord) -> None:
+        partition = self._partitions.get(record.tier_partition)
         if partition is not None:
-            partition.window.complete([step.offset])
+            partition.window.complete([record.offset])
 
 
-def _decoded(step: MovingRecord) -> Delayed | RecordError:
+def _decoded(record: MovingRecord) -> Delayed | RecordError:
     try:
-        decode_key(step.key)
-        return decode_delayed(step.value)
+        decode_key(record.key)
+        return decode_delayed(record.value)
     except RecordError as error:
         return error

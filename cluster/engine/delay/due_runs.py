@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from quorate.cluster.engine.delay.delay_flow import MovingRecord, TierPartition
+from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPartition
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordPlace, Source
 
@@ -20,7 +20,7 @@ GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the place
 
 @dataclass(slots=True)
 class _Batch:
-    spot: TierPartition
+    tier_partition: TierPartition
     since: float
     open: dict[int, MovingRecord] = field(default_factory=dict)  # by offset
     is_given_up: bool = False
@@ -41,16 +41,16 @@ class DueRuns:
         """Return the partition numbers that have open records."""
         return {place.partition for place, batch in self._batches.items() if batch.open}
 
-    def begin(self, queue: QueueId, steps: Sequence[MovingRecord], now: float) -> RecordPlace:
+    def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordPlace:
         """Open records of one partition, and return their place."""
-        spot = steps[0].spot
-        place = self._newest.get((queue, spot))
+        tier_partition = records[0].tier_partition
+        place = self._newest.get((queue, tier_partition))
         if place is None or now >= self._batches[place].since + SHARED_S:
             self._places += 1
-            place = RecordPlace(queue, spot.topic, spot.partition, self._places, Source.TIER)
-            self._newest[queue, spot], self._batches[place] = place, _Batch(spot, now)
-        self._batches[place].open.update((step.offset, step) for step in steps)
-        self._open += len(steps)
+            place = RecordPlace(queue, tier_partition.topic, tier_partition.partition, self._places, Source.TIER)
+            self._newest[queue, tier_partition], self._batches[place] = place, _Batch(tier_partition, now)
+        self._batches[place].open.update((record.offset, record) for record in records)
+        self._open += len(records)
         return place
 
     def end(self, place: RecordPlace, offsets: Sequence[int]) -> list[MovingRecord]:
@@ -75,7 +75,10 @@ class DueRuns:
     def given_up(self) -> list[tuple[RecordPlace, MovingRecord]]:
         """Return the open records of the places that were given up."""
         return [
-            (place, step) for place, batch in self._batches.items() if batch.is_given_up for step in batch.open.values()
+            (place, record)
+            for place, batch in self._batches.items()
+            if batch.is_given_up
+            for record in batch.open.values()
         ]
 
     def drop(self, number: int) -> list[RecordPlace]:
@@ -88,5 +91,5 @@ class DueRuns:
     def _forget(self, place: RecordPlace) -> None:
         batch = self._batches.pop(place)
         self._open -= len(batch.open)
-        if self._newest.get((place.queue, batch.spot)) == place:
-            del self._newest[place.queue, batch.spot]
+        if self._newest.get((place.queue, batch.tier_partition)) == place:
+            del self._newest[place.queue, batch.tier_partition]

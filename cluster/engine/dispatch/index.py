@@ -14,15 +14,15 @@ from operator import attrgetter
 from pyroaring import BitMap64
 
 from quorate.cluster.engine.dispatch.instructions import Vanished
-from quorate.cluster.engine.dispatch.line import PREFETCH_BYTES, Line, among
 from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.subqueue import PREFETCH_BYTES, Subqueue, among
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
 from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
 
 SUSPECTS_MAX = 500  # per queue and partition: the tasks that a dead owner may have been running
-APPETITE = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
+READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
 PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
 EVICT_TO = 0.9  # of the budget, so that evictions are rare
 KAFKA_RECORD_BYTES = 20  # the key and framing of a record in the log
@@ -36,48 +36,48 @@ class Index:
         queues: The lines of each queue by assignment number, grouped by handler and priority.
         waiting: The number of waiting tasks by handler and kind.
         woken: Queues that have gained tasks or bodies. The caller takes them out.
-        hungry: Lines that may need bodies, in the order in which they asked.
+        to_prefetch: Lines that may need bodies, in the order in which they asked.
     """
 
     def __init__(self, cache_bytes: int) -> None:
         self.partitions: dict[int, Partition] = {}
-        self.queues: dict[tuple[str, str], dict[QueueId, dict[int, Line]]] = {}
+        self.queues: dict[tuple[str, str], dict[QueueId, dict[int, Subqueue]]] = {}
         self.waiting: Counter[tuple[str, str]] = Counter()
         self.woken: dict[QueueId, None] = {}
-        self.hungry: dict[Line, None] = {}
+        self.to_prefetch: dict[Subqueue, None] = {}
         self.cache_bytes, self.cached_bytes = cache_bytes, 0
         self._to_claim: dict[int, BitMap64] = {}  # by assignment: offsets that another node may have started
         self._evict_s = float("-inf")
 
-    def lines(self) -> Iterator[Line]:
-        return (line for partition in self.partitions.values() for line in partition.lines.values())
+    def subqueues(self) -> Iterator[Subqueue]:
+        return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
 
-    def line(self, place: RecordPlace) -> Line | None:
+    def subqueue(self, place: RecordPlace) -> Subqueue | None:
         partition = self.partitions.get(place.assignment)
-        return None if partition is None else partition.lines.get(place.queue)
+        return None if partition is None else partition.subqueues.get(place.queue)
 
-    def lines_of(self, queue: QueueId) -> list[Line]:
+    def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
         """Return the lines of a queue from which tasks may be taken."""
-        lines = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
-        return [line for assignment, line in lines.items() if not self.partitions[assignment].is_leaving]
+        subqueues = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
+        return [subqueue for assignment, subqueue in subqueues.items() if not self.partitions[assignment].is_leaving]
 
     def waiting_in(self, queue: QueueId) -> int:
-        return sum(line.waiting for line in self.lines_of(queue))
+        return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
         """Return a copy of the unfinished offsets of a handler and a tenant's digest. An empty one matches all."""
         found: dict[PartitionId, BitMap64] = {}
-        for line in self.lines():
-            queue, topic, number, *_ = line.place
+        for subqueue in self.subqueues():
+            queue, topic, number, *_ = subqueue.place
             if queue.handler and handler in ("", queue.handler) and tenant in ("", queue.tenant):
                 offsets = found.setdefault((topic, number), BitMap64())
-                offsets |= line.open
+                offsets |= subqueue.open
         return found
 
     def size_bytes(self) -> int:
         """Estimate the memory of the index, without cached bodies."""
         return sum(
-            INDEX_BYTES_PER_TASK * len(partition.open) + INDEX_BYTES_PER_QUEUE * len(partition.lines)
+            INDEX_BYTES_PER_TASK * len(partition.open) + INDEX_BYTES_PER_QUEUE * len(partition.subqueues)
             for partition in self.partitions.values()
         )
 
@@ -89,19 +89,19 @@ class Index:
             unfinished = offsets.copy()
             unfinished.remove_range(0, opened.start)
             if unfinished:
-                line = self._line(partition, queue, now)
-                line.open, line.uncached = unfinished, unfinished.copy()
-                line.since_ms, line.record_bytes = since_ms, record_bytes
+                subqueue = self._subqueue(partition, queue, now)
+                subqueue.open, subqueue.uncached = unfinished, unfinished.copy()
+                subqueue.since_ms, subqueue.record_bytes = since_ms, record_bytes
                 partition.open |= unfinished
-                self._count(line, len(unfinished))
+                self._count(subqueue, len(unfinished))
         partition.advance(opened.checkpoint.position, opened.checkpoint.finished_bytes + partition.live_bytes())
 
     def close(self, assignment: int) -> None:
         partition = self.partitions.get(assignment)
         if partition is not None:
-            for line in list(partition.lines.values()):
-                self._count(line, -line.waiting)
-                self._forget(partition, line)
+            for subqueue in list(partition.subqueues.values()):
+                self._count(subqueue, -subqueue.waiting)
+                self._forget(partition, subqueue)
             del self.partitions[assignment]
             self._to_claim.pop(assignment, None)
 
@@ -111,14 +111,14 @@ class Index:
             return
         total = 0
         for group in scanned.groups:
-            line, offsets = self._line(partition, group.queue, now), BitMap64(group.offsets)
-            size, cached_bytes = sum(map(len, group.values)), line.cached_bytes
+            subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
+            size, cached_bytes = sum(map(len, group.values)), subqueue.cached_bytes
             size += len(offsets) * (len(header_of(group.queue)) + KAFKA_RECORD_BYTES)
-            line.append(group, offsets, size, partition.first_stored_ms(group.keys, scanned.stored_ms))
+            subqueue.append(group, offsets, size, partition.first_stored_ms(group.keys, scanned.stored_ms))
             partition.open |= offsets
             partition.changes += 1
-            self.cached_bytes += line.cached_bytes - cached_bytes
-            self._count(line, len(offsets))
+            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            self._count(subqueue, len(offsets))
             total += size
         partition.advance(scanned.position, total)
         self.trim_cache(now)
@@ -127,140 +127,152 @@ class Index:
         """Return `queue`, or the one that differs only in `expires` if its tasks are older: expiry is not a priority."""
         if len(self.queues.get((queue.handler, queue.priority), ())) < 2:
             return queue
-        lines = (*self.lines_of(queue), *self.lines_of(queue._replace(expires=not queue.expires)))
-        oldest = min((line for line in lines if line.cached), key=attrgetter("since_ms"), default=None)
-        return queue if oldest is None or not any(line.cached for line in self.lines_of(queue)) else oldest.place.queue
+        subqueues = (*self.subqueues_of(queue), *self.subqueues_of(queue._replace(expires=not queue.expires)))
+        oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
+        return (
+            queue
+            if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue))
+            else oldest.place.queue
+        )
 
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached."""
-        lines = self.lines_of(queue)
-        ready = [line for line in lines if line.cached]
+        subqueues = self.subqueues_of(queue)
+        ready = [subqueue for subqueue in subqueues if subqueue.cached]
         records = None
         if ready:
-            line = min(ready, key=attrgetter("since_ms"))
-            stored_s, cached_bytes = now - max(0, wall_ms - line.since_ms) / 1000, line.cached_bytes
-            _, offsets, keys, values = line.take(count, bytes_max)
-            self.cached_bytes += line.cached_bytes - cached_bytes
-            self._count(line, -len(offsets))
-            partition, to_claim = self.partitions[line.place.assignment], self._to_claim.get(line.place.assignment)
+            subqueue = min(ready, key=attrgetter("since_ms"))
+            stored_s, cached_bytes = now - max(0, wall_ms - subqueue.since_ms) / 1000, subqueue.cached_bytes
+            _, offsets, keys, values = subqueue.take(count, bytes_max)
+            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            self._count(subqueue, -len(offsets))
+            partition, to_claim = (
+                self.partitions[subqueue.place.assignment],
+                self._to_claim.get(subqueue.place.assignment),
+            )
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
-            suspect_below = partition.end if line.suspects > 0 else 0
-            records = RawRecords(line.place, keys, values, offsets, must_claim, suspect_below, stored_s)
-        for line in lines:
-            line.appetite, line.used_s = max(APPETITE[0], line.appetite // 2, min(4 * count, APPETITE[1])), now
-            if line.uncached:
-                self.hungry[line] = None
+            suspect_below = partition.end if subqueue.suspects > 0 else 0
+            records = RawRecords(subqueue.place, keys, values, offsets, must_claim, suspect_below, stored_s)
+        for subqueue in subqueues:
+            subqueue.read_ahead, subqueue.used_s = (
+                max(READ_AHEAD[0], subqueue.read_ahead // 2, min(4 * count, READ_AHEAD[1])),
+                now,
+            )
+            if subqueue.uncached:
+                self.to_prefetch[subqueue] = None
         return records
 
-    def take_waiting(self, line: Line, offsets: Sequence[int]) -> BitMap64:
+    def take_waiting(self, subqueue: Subqueue, offsets: Sequence[int]) -> BitMap64:
         """Take those of these offsets that are waiting, wherever they are in the line, and return them."""
-        cached_bytes = line.cached_bytes
-        found = line.remove_waiting(BitMap64(offsets))
-        self.cached_bytes += line.cached_bytes - cached_bytes
-        self._count(line, -len(found))
-        self.woken[line.place.queue] = None  # bodies next to them may have been dropped
+        cached_bytes = subqueue.cached_bytes
+        found = subqueue.remove_waiting(BitMap64(offsets))
+        self.cached_bytes += subqueue.cached_bytes - cached_bytes
+        self._count(subqueue, -len(found))
+        self.woken[subqueue.place.queue] = None  # bodies next to them may have been dropped
         return found
 
     def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
         """Finish tasks that were taken. This does nothing if their assignment is over."""
-        line = self.line(place)
-        if line is not None:
+        subqueue = self.subqueue(place)
+        if subqueue is not None:
             partition, finished = self.partitions[place.assignment], BitMap64(offsets)
-            line.open -= finished
+            subqueue.open -= finished
             partition.open -= finished
             partition.changes += 1
             if place.assignment in self._to_claim:
                 self._to_claim[place.assignment] -= finished
-            if not line.open:
-                self._forget(partition, line)
+            if not subqueue.open:
+                self._forget(partition, subqueue)
 
     def remove(self, place: RecordPlace, offsets: Sequence[int]) -> None:
         """Finish records whether or not they were taken, because their keys are executed or copies replace them."""
-        line = self.line(place)
-        if line is not None:
-            self.take_waiting(line, offsets)
+        subqueue = self.subqueue(place)
+        if subqueue is not None:
+            self.take_waiting(subqueue, offsets)
             self.complete(place, offsets)
 
     def give_back(self, place: RecordPlace, offsets: Sequence[int], *, must_claim: bool = False) -> None:
         """Let tasks that were taken wait again, in their original order."""
-        line = self.line(place)
-        if line is not None and (returned := line.open & BitMap64(offsets)):
-            line.uncached |= returned
-            line.swept_below = min(line.swept_below, returned.min())
-            self._count(line, len(returned))
+        subqueue = self.subqueue(place)
+        if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
+            subqueue.uncached |= returned
+            subqueue.swept_below = min(subqueue.swept_below, returned.min())
+            self._count(subqueue, len(returned))
             if must_claim:
                 self._to_claim.setdefault(place.assignment, BitMap64()).update(returned)
 
     def restore(self, place: RecordPlace, group: RecordGroup, now: float) -> None:
         """Give back tasks together with their bodies, so that they need not be read again."""
-        if (line := self.line(place)) is not None:
+        if (subqueue := self.subqueue(place)) is not None:
             self.give_back(place, group.offsets)
-            self._fill(line, among(group, line.uncached), now)
+            self._fill(subqueue, among(group, subqueue.uncached), now)
 
-    def fill(self, line: Line, fetched: Fetched, now: float) -> Vanished | None:
+    def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
         """Cache bodies that were read for a line. Other lines that are being served keep theirs from the same range."""
-        partition = self.partitions.get(line.place.assignment)
+        partition = self.partitions.get(subqueue.place.assignment)
         if partition is None:
             return None
         first, missing = fetched.request.first, BitMap64()
         missing.add_range(first, fetched.stop)
         for group in fetched.groups:
-            other = partition.lines.get(group.queue)
-            if other is line:
+            other = partition.subqueues.get(group.queue)
+            if other is subqueue:
                 missing -= BitMap64(group.offsets)
-            if other is not None and (other is line or _shares(other, first)):
+            if other is not None and (other is subqueue or _shares(other, first)):
                 self._fill(other, among(group, other.uncached), now)
-        missing &= line.uncached
+        missing &= subqueue.uncached
         if missing:
-            self.remove(line.place, list(missing))
-        self.hungry[line] = None
+            self.remove(subqueue.place, list(missing))
+        self.to_prefetch[subqueue] = None
         self.trim_cache(now)
-        return Vanished(line.place, len(missing)) if missing else None
+        return Vanished(subqueue.place, len(missing)) if missing else None
 
     def trim_cache(self, now: float) -> None:
         """If the cache exceeds its budget, drop bodies from the tails of the lines that have the most."""
         if self.cached_bytes <= self.cache_bytes or now < self._evict_s:
             return
-        for line in sorted(self.lines(), key=attrgetter("cached_bytes"), reverse=True):
-            excess, cached_bytes = self.cached_bytes - int(EVICT_TO * self.cache_bytes), line.cached_bytes
+        for subqueue in sorted(self.subqueues(), key=attrgetter("cached_bytes"), reverse=True):
+            excess, cached_bytes = self.cached_bytes - int(EVICT_TO * self.cache_bytes), subqueue.cached_bytes
             if excess <= 0:
                 return
-            protected = 2 * PREFETCH_BYTES if now - line.used_s < PROTECTED_S else 0
-            line.evict(min(excess, cached_bytes - protected))
-            self.cached_bytes += line.cached_bytes - cached_bytes
+            protected = 2 * PREFETCH_BYTES if now - subqueue.used_s < PROTECTED_S else 0
+            subqueue.evict(min(excess, cached_bytes - protected))
+            self.cached_bytes += subqueue.cached_bytes - cached_bytes
         if self.cached_bytes > self.cache_bytes:
             self._evict_s = now + PROTECTED_S / 10
 
-    def _fill(self, line: Line, group: RecordGroup, now: float) -> None:
+    def _fill(self, subqueue: Subqueue, group: RecordGroup, now: float) -> None:
         if group.offsets:
-            cached_bytes = line.cached_bytes
-            line.fill(group, line.stored_ms(group.values[0]))
-            line.used_s = now
-            self.cached_bytes += line.cached_bytes - cached_bytes
+            cached_bytes = subqueue.cached_bytes
+            subqueue.fill(group, subqueue.stored_ms(group.values[0]))
+            subqueue.used_s = now
+            self.cached_bytes += subqueue.cached_bytes - cached_bytes
             self.woken[group.queue] = None
 
-    def _line(self, partition: Partition, queue: QueueId, now: float) -> Line:
-        line = partition.lines.get(queue)
-        if line is None:
+    def _subqueue(self, partition: Partition, queue: QueueId, now: float) -> Subqueue:
+        subqueue = partition.subqueues.get(queue)
+        if subqueue is None:
             suspects = 0 if partition.is_clean or partition.oldest >= partition.end else SUSPECTS_MAX
-            line = partition.lines[queue] = Line(RecordPlace(queue, *partition.id), suspects=suspects, now=now)
+            subqueue = partition.subqueues[queue] = Subqueue(
+                RecordPlace(queue, *partition.id), suspects=suspects, now=now
+            )
             group = self.queues.setdefault((queue.handler, queue.priority), {})
-            group.setdefault(queue, {})[partition.id.assignment] = line
-        return line
+            group.setdefault(queue, {})[partition.id.assignment] = subqueue
+        return subqueue
 
-    def _forget(self, partition: Partition, line: Line) -> None:
-        queue = line.place.queue
+    def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
+        queue = subqueue.place.queue
         group = self.queues[queue.handler, queue.priority]
-        del partition.lines[queue], group[queue][partition.id.assignment]
+        del partition.subqueues[queue], group[queue][partition.id.assignment]
         if not group[queue]:
             del group[queue]
         if not group:
             del self.queues[queue.handler, queue.priority]
-        self.cached_bytes -= line.cached_bytes
-        self.hungry.pop(line, None)
+        self.cached_bytes -= subqueue.cached_bytes
+        self.to_prefetch.pop(subqueue, None)
 
-    def _count(self, line: Line, change: int) -> None:
-        queue = line.place.queue
+    def _count(self, subqueue: Subqueue, change: int) -> None:
+        queue = subqueue.place.queue
         work = queue.handler, queue.kind
         self.waiting[work] += change
         if not self.waiting[work]:
@@ -269,7 +281,7 @@ class Index:
             self.woken[queue] = None
 
 
-def _shares(line: Line, first: int) -> bool:
+def _shares(subqueue: Subqueue, first: int) -> bool:
     """Return whether a line should keep bodies from a range that was read for another line, starting at `first`."""
-    is_next = bool(line.uncached) and line.uncached.min() >= first
-    return is_next and line.cached < 4 * line.appetite and line.cached_bytes < PREFETCH_BYTES
+    is_next = bool(subqueue.uncached) and subqueue.uncached.min() >= first
+    return is_next and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES

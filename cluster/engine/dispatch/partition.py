@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from pyroaring import BitMap64
 
-from quorate.cluster.engine.dispatch.line import Line
+from quorate.cluster.engine.dispatch.subqueue import Subqueue
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
 from quorate.cluster.values.log.log_events import Opened, Progress
 from quorate.cluster.values.log.queues import QueueId
@@ -33,7 +33,7 @@ class Partition:
 
     def __init__(self, opened: Opened, now: float) -> None:
         self.id, self.end, self.is_clean = opened.partition, opened.end, opened.is_clean
-        self.lines: dict[QueueId, Line] = {}
+        self.subqueues: dict[QueueId, Subqueue] = {}
         self.open = BitMap64()
         self.position = self._reported = opened.start
         self.is_leaving = False
@@ -62,7 +62,7 @@ class Partition:
         return min(self.copied_ms.pop(key, stored_ms) for key in keys) if self.copied_ms else stored_ms
 
     def live_bytes(self) -> int:
-        return int(sum(len(line.open) * line.record_bytes for line in self.lines.values()))
+        return int(sum(len(subqueue.open) * subqueue.record_bytes for subqueue in self.subqueues.values()))
 
     def finished_bytes(self) -> int:
         """Estimate the size of the finished records that Kafka must keep because an older one is unfinished."""
@@ -81,7 +81,9 @@ class Partition:
         oldest, checkpoint = self.oldest, None
         self._trim_samples(oldest)
         if is_last or now >= self._checkpoint_s:
-            size = min(2 * len(self.open), (self.position - oldest) // 8) + CHECKPOINT_BYTES_PER_QUEUE * len(self.lines)
+            size = min(2 * len(self.open), (self.position - oldest) // 8) + CHECKPOINT_BYTES_PER_QUEUE * len(
+                self.subqueues
+            )
             if oldest < self._earlier_position and self.changes != self._checkpointed_changes:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
                 self._scanned_bytes += size
@@ -94,10 +96,10 @@ class Partition:
 
     def _checkpoint(self) -> Checkpoint:
         queues = []
-        for queue, line in self.lines.items():
-            offsets = line.open.copy()
+        for queue, subqueue in self.subqueues.items():
+            offsets = subqueue.open.copy()
             offsets.run_optimize()
-            queues.append(OpenOffsets(queue, line.since_ms, round(line.record_bytes), offsets))
+            queues.append(OpenOffsets(queue, subqueue.since_ms, round(subqueue.record_bytes), offsets))
         return Checkpoint(self.position, self.finished_bytes(), queues)
 
     def _last_sample(self) -> tuple[int, int]:

@@ -7,14 +7,14 @@ from itertools import count
 from typing import NamedTuple
 
 from quorate.cluster.engine.dispatch.index import Index
-from quorate.cluster.engine.dispatch.line import Line
 from quorate.cluster.engine.dispatch.partition import Partition
+from quorate.cluster.engine.dispatch.subqueue import Subqueue
 from quorate.cluster.engine.dispatch.sweep import Sweep
 from quorate.cluster.values.log.log_events import Fetched, Reread
 from quorate.cluster.values.log.records import RawRecords
 
-LINES_MAX = 2  # read concurrently; requests are served in order, so more would only delay an urgent one
-LINE_BYTES = 2 << 20
+SUBQUEUES_MAX = 2  # read concurrently; requests are served in order, so more would only delay an urgent one
+SUBQUEUE_BYTES = 2 << 20
 SWEEP_BYTES = 512 << 10
 LOAN_BYTES = 16 << 20
 OVERDRAFT = 1.25  # of the cache budget, while recently read bodies are protected from eviction
@@ -28,7 +28,7 @@ class BorrowedBodies(NamedTuple):
     records: RawRecords
 
 
-Purpose = Line | Partition | BorrowedBodies
+Purpose = Subqueue | Partition | BorrowedBodies
 
 
 class Rereads:
@@ -49,16 +49,16 @@ class Rereads:
             return []
         index, requests = self._index, []
         reading = Counter(map(type, self._open.values())) if self._open else Counter()
-        if index.hungry:
+        if index.to_prefetch:
             index.trim_cache(now)
         is_overdrawn = index.cached_bytes > OVERDRAFT * index.cache_bytes
-        bytes_max = OVERDRAWN_BYTES if is_overdrawn else LINE_BYTES
-        while index.hungry and reading[Line] < LINES_MAX:
-            line = next(iter(index.hungry))
-            del index.hungry[line]
-            if line.is_hungry and not (is_overdrawn and line.cached) and line not in self._open.values():
-                reading[Line] += 1
-                requests.append(self._request(line, *line.place[1:3], *line.next_to_read(), bytes_max))
+        bytes_max = OVERDRAWN_BYTES if is_overdrawn else SUBQUEUE_BYTES
+        while index.to_prefetch and reading[Subqueue] < SUBQUEUES_MAX:
+            subqueue = next(iter(index.to_prefetch))
+            del index.to_prefetch[subqueue]
+            if subqueue.needs_bodies and not (is_overdrawn and subqueue.cached) and subqueue not in self._open.values():
+                reading[Subqueue] += 1
+                requests.append(self._request(subqueue, *subqueue.place[1:3], *subqueue.next_to_read(), bytes_max))
         if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
             requests.append(self._request(partition, *partition.id[:2], first, stop, SWEEP_BYTES))

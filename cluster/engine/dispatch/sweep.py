@@ -20,10 +20,10 @@ from pyroaring import BitMap64
 from quorate.cluster.engine.dispatch.held import blocked_keys
 from quorate.cluster.engine.dispatch.index import Index
 from quorate.cluster.engine.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
-from quorate.cluster.engine.dispatch.line import Line, among, select
 from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.renamed_task import renamed
+from quorate.cluster.engine.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros
@@ -75,8 +75,8 @@ class Sweep:
         rules, before = self._node.rules, self._rules
         if (rules.purged_handlers, rules.purged_lanes) != (before.purged_handlers, before.purged_lanes):
             self._passes.clear()
-            for line in self._index.lines():
-                line.swept_below = 0
+            for subqueue in self._index.subqueues():
+                subqueue.swept_below = 0
         if self._cancellations != (cancellations := self._node.cancellations()):
             self._cancellations, self._cancelled_s = cancellations, now
         self._rules, partitions = rules, self._index.partitions
@@ -88,12 +88,12 @@ class Sweep:
                 if copy_below:
                     offsets = partition.open.copy()
                     offsets.remove_range(copy_below, partition.position)
-                for line in partition.lines.values():
-                    if self._needs_sweep(line, partition, now, wall_ms):
-                        unseen = line.open.copy()
-                        unseen.remove_range(0, line.swept_below)
+                for subqueue in partition.subqueues.values():
+                    if self._needs_sweep(subqueue, partition, now, wall_ms):
+                        unseen = subqueue.open.copy()
+                        unseen.remove_range(0, subqueue.swept_below)
                         offsets |= unseen
-                        line.swept_below, line.swept_s = partition.position, now
+                        subqueue.swept_below, subqueue.swept_s = partition.position, now
                 if offsets:
                     self._passes[number] = _Pass(partition, offsets, copy_below)
                     self.counters["parked_swept"] += 1
@@ -121,15 +121,15 @@ class Sweep:
         wanted &= each.offsets & each.partition.open
         each.offsets -= wanted
         for group in fetched.groups:
-            line = each.partition.lines.get(group.queue)
-            if line is not None and (chosen := among(group, wanted & line.open)).offsets:
+            subqueue = each.partition.subqueues.get(group.queue)
+            if subqueue is not None and (chosen := among(group, wanted & subqueue.open)).offsets:
                 wanted -= BitMap64(chosen.offsets)
-                out += self._visit(line, chosen, each.copy_below, wall_ms)
-        for line in list(each.partition.lines.values()) if wanted else ():
-            if missing := wanted & line.open:
-                self._index.remove(line.place, list(missing))
-                self._ordering.remove(line.place, missing)
-                out.append(Vanished(line.place, len(missing)))
+                out += self._visit(subqueue, chosen, each.copy_below, wall_ms)
+        for subqueue in list(each.partition.subqueues.values()) if wanted else ():
+            if missing := wanted & subqueue.open:
+                self._index.remove(subqueue.place, list(missing))
+                self._ordering.remove(subqueue.place, missing)
+                out.append(Vanished(subqueue.place, len(missing)))
         return out
 
     def _copy_below(self, partition: Partition, now: float) -> int:
@@ -148,24 +148,26 @@ class Sweep:
             return 0
         return partition.position
 
-    def _needs_sweep(self, line: Line, partition: Partition, now: float, wall_ms: int) -> bool:
-        queue, (behind, behind_ms) = line.place.queue, self._ordering.waiting_in(line.place)
-        if not (waiting := line.waiting + behind):
+    def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
+        queue, (behind, behind_ms) = subqueue.place.queue, self._ordering.waiting_in(subqueue.place)
+        if not (waiting := subqueue.waiting + behind):
             return False
         if self._node.rename(queue) is not None:
-            line.swept_below = 0
-            return now - line.swept_s >= STALE_MS / 1000
-        if wall_ms - (behind_ms or line.since_ms) < STALE_MS and not self._node.is_paused(queue):
+            subqueue.swept_below = 0
+            return now - subqueue.swept_s >= STALE_MS / 1000
+        if wall_ms - (behind_ms or subqueue.since_ms) < STALE_MS and not self._node.is_paused(queue):
             return False
-        is_inherited = line.suspects > 0 and line.swept_below < partition.end  # a dead owner may have finished some
+        is_inherited = (
+            subqueue.suspects > 0 and subqueue.swept_below < partition.end
+        )  # a dead owner may have finished some
         # A cancellation is marked some time after it was requested.
-        may_have_ended = queue.expires or is_inherited or line.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
-        if may_have_ended and now - line.swept_s >= STALE_MS / 1000 + REST_S_PER_TASK * waiting:
-            line.swept_below = 0
+        may_have_ended = queue.expires or is_inherited or subqueue.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
+        if may_have_ended and now - subqueue.swept_s >= STALE_MS / 1000 + REST_S_PER_TASK * waiting:
+            subqueue.swept_below = 0
             return True
-        return not self._rules.is_plain(queue.handler) and line.swept_below <= line.open.max()
+        return not self._rules.is_plain(queue.handler) and subqueue.swept_below <= subqueue.open.max()
 
-    def _visit(self, line: Line, group: RecordGroup, copy_below: int, wall_ms: int) -> list[Instruction]:
+    def _visit(self, subqueue: Subqueue, group: RecordGroup, copy_below: int, wall_ms: int) -> list[Instruction]:
         keys = keys_or_zeros(group.keys)
         known = [key for key in keys if key]
         claims = {claim.key: claim for claim in self._ledger.claims_among(known)}
@@ -175,37 +177,37 @@ class Sweep:
         for at, key in enumerate(keys):
             fate = "executed" if key in executed else ""
             if key and not (fate or key in blocked or self._is_busy(key)):
-                fate = self._fate(line, group.values[at], claims.get(key), wall_ms)
+                fate = self._fate(subqueue, group.values[at], claims.get(key), wall_ms)
             if fate or group.offsets[at] < copy_below:
                 fates.setdefault(fate, []).append(at)
         out: list[Instruction] = []
         for fate, positions in fates.items():
             chosen = select(group, positions)
             if fate:
-                self._index.give_back(line.place, list(self._ordering.remove(line.place, chosen.offsets)))
+                self._index.give_back(subqueue.place, list(self._ordering.remove(subqueue.place, chosen.offsets)))
             if fate == "executed":
-                self._index.remove(line.place, chosen.offsets)
+                self._index.remove(subqueue.place, chosen.offsets)
             elif fate == "renamed":
-                out += self._rename(line, chosen, claims)
+                out += self._rename(subqueue, chosen, claims)
             elif fate:
-                _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(line, chosen.offsets))
-                out += [Discard(RawRecords(line.place, raw_keys, values, offsets), fate)] if offsets else []
+                _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(subqueue, chosen.offsets))
+                out += [Discard(RawRecords(subqueue.place, raw_keys, values, offsets), fate)] if offsets else []
                 self.counters["parked_cancelled"] += len(offsets)
             else:
                 values = [header_of(group.queue) + value for value in chosen.values]
-                out.append(Copy(line.place, chosen.offsets, chosen.keys, values, line.place.partition))
-                partition = self._index.partitions[line.place.assignment]
-                partition.copied_ms |= dict.fromkeys(chosen.keys, line.stored_ms(chosen.values[0]))
+                out.append(Copy(subqueue.place, chosen.offsets, chosen.keys, values, subqueue.place.partition))
+                partition = self._index.partitions[subqueue.place.assignment]
+                partition.copied_ms |= dict.fromkeys(chosen.keys, subqueue.stored_ms(chosen.values[0]))
                 self.copied_busy.update(filter(self._is_busy, (keys[at] for at in positions)))
                 self.counters["copied_forward"] += len(values)
                 self.unsettled += len(values)
-        if line.open and (oldest := line.open.min()) in group.offsets:  # older tasks may just have been removed
-            line.since_ms = line.stored_ms(group.values[group.offsets.index(oldest)])
+        if subqueue.open and (oldest := subqueue.open.min()) in group.offsets:  # older tasks may just have been removed
+            subqueue.since_ms = subqueue.stored_ms(group.values[group.offsets.index(oldest)])
         return out
 
-    def _fate(self, line: Line, value: bytes, claim: Claim | None, wall_ms: int) -> str:
+    def _fate(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, "renamed", or "" if it stays as it is."""
-        queue = line.place.queue
+        queue = subqueue.place.queue
         try:
             envelope = decode_envelope(value)
         except RecordError:
@@ -217,7 +219,7 @@ class Sweep:
             return Outcome.EXPIRED
         return "" if self._node.rename(queue) is None else "renamed"
 
-    def _rename(self, line: Line, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
+    def _rename(self, subqueue: Subqueue, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
         found = self._node.rename(group.queue)
         if found is None:
             return []
@@ -230,8 +232,8 @@ class Sweep:
             )
         self.counters["parked_renamed"] += len(values)
         self.unsettled += len(values)
-        partition = None if is_legacy(line.place.topic) else line.place.partition
-        return [Copy(line.place, group.offsets, group.keys, values, partition)]
+        partition = None if is_legacy(subqueue.place.topic) else subqueue.place.partition
+        return [Copy(subqueue.place, group.offsets, group.keys, values, partition)]
 
 
 def _may_have_run(claim: Claim | None) -> bool:

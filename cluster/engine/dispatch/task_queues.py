@@ -33,10 +33,10 @@ from quorate.cluster.engine.dispatch.instructions import (
     TierResult,
 )
 from quorate.cluster.engine.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, LOOK_S, Lender
-from quorate.cluster.engine.dispatch.line import Line
 from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.rereads import Rereads
+from quorate.cluster.engine.dispatch.subqueue import Subqueue
 from quorate.cluster.engine.dispatch.sweep import Sweep
 from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits
 from quorate.cluster.engine.dispatch.upkeep import Upkeep
@@ -99,7 +99,9 @@ class TaskQueues:
         times = self._lender.next_look_s, self._held.next_poll_s, self._ordering.next_poll_s
         return min([longest_s, *(max(0.0, at - now) for at in times if at is not None)])
 
-    def hear(self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True) -> list[Instruction]:
+    def handle_log_event(
+        self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True
+    ) -> list[Instruction]:
         """Handle an event from the log. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms = now, wall_ms
         match event:
@@ -306,8 +308,12 @@ class TaskQueues:
             self._hold(place, [(key, offset) for key, offset, is_executed in rows if key in busy and not is_executed])
             positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in busy]
             records, keys = records.only(positions), [keys[at] for at in positions]
-        if records.suspect_below and place.source is Source.INDEX and (line := self._index.line(place)) is not None:
-            line.suspects -= len(keys)
+        if (
+            records.suspect_below
+            and place.source is Source.INDEX
+            and (subqueue := self._index.subqueue(place)) is not None
+        ):
+            subqueue.suspects -= len(keys)
         return records, keys, claims
 
     def _hold(self, place: RecordPlace, rows: Sequence[tuple[int, int]]) -> None:
@@ -354,7 +360,7 @@ class TaskQueues:
 
     def _fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
         match purpose := self._rereads.answered(fetched, self._now):
-            case Line():
+            case Subqueue():
                 self._out += filter(None, [self._index.fill(purpose, fetched, self._now)])
             case Partition() if not is_connected:
                 pass  # the sweep could discard a task that a new owner has claimed; it reads the range again later

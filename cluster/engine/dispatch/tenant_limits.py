@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
+from quorate.cluster.engine.load.fair_shares import LocalUsage, ShareRequest, plan_share
 from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share
 
@@ -28,22 +28,22 @@ def subject_of(queue: QueueId) -> str:
     return f"tenant:{queue.handler}/{queue.tenant}"
 
 
-class Allotted(NamedTuple):
+class TenantShares(NamedTuple):
     """What to ask the ledger for, and the total, by subject."""
 
     totals: Mapping[str, int]
-    asked: Mapping[str, Asked]
+    asked: Mapping[str, ShareRequest]
 
     def next_request(
         self, mine: Callable[[str], Share], others: Callable[[str], Mapping[int, Share]]
-    ) -> dict[str, Asked]:
+    ) -> dict[str, ShareRequest]:
         """Return the subjects of the next request: shares to return, or else changed shares, or else new subjects.
 
         New subjects are requested a few at a time, because the ledger refuses a request as a whole. A request for more
         of a limit that is fully held is left out. It would be repeated, ahead of all new subjects, until a task ends.
         """
 
-        def is_change(name: str, one: Asked) -> bool:
+        def is_change(name: str, one: ShareRequest) -> bool:
             held, wanted = mine(name)
             if one.wanted != wanted or one.hold < held:
                 return True
@@ -143,7 +143,7 @@ class TenantLimits:
         others: Callable[[str], Mapping[int, Share]],
         turn: int,
         now: float,
-    ) -> Allotted:
+    ) -> TenantShares:
         """Set this node's part of each limit, and return what to ask the ledger for. `held` lists the present parts."""
         for name, subject in list(self._subjects.items()):
             if not subject.is_blocked and now - subject.asked_s > TURN_S:
@@ -153,21 +153,24 @@ class TenantLimits:
         for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
             subject = self._subjects.setdefault(subject_of(queue), _Subject(self._overflow.pop(queue), now, now))
             self.woken[queue] = subject.queues[queue] = None
-        totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, Asked(0, 0, 0))
+        totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, ShareRequest(0, 0, 0))
         for name, subject in self._subjects.items():
-            used = Used(subject.total if subject.queues else 0, self._running[name], subject.limit)
-            totals[name], asked[name] = subject.total, ask(subject.total, session, mine(name), others(name), used, turn)
+            used = LocalUsage(subject.total if subject.queues else 0, self._running[name], subject.limit)
+            totals[name], asked[name] = (
+                subject.total,
+                plan_share(subject.total, session, mine(name), others(name), used, turn),
+            )
             if asked[name].limit > subject.limit:
                 subject.asked_s = now
                 self._wake(subject)
             subject.limit = asked[name].limit
-        return Allotted(totals, asked)
+        return TenantShares(totals, asked)
 
-    def stop(self) -> Allotted:
+    def stop(self) -> TenantShares:
         """Start nothing more until the next `allot`, because the node's lease is about to end."""
         for subject in self._subjects.values():
             subject.limit = 0
-        return Allotted({}, {})
+        return TenantShares({}, {})
 
     def _wake(self, subject: _Subject) -> None:
         subject.is_blocked = False

@@ -43,14 +43,14 @@ class Upkeep:
     def summary(self) -> IndexSummary:
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
-        for line in self._index.lines():
-            queue, waiting, held = line.place.queue, line.waiting, self._held.counts.get(line.place, 0)
+        for subqueue in self._index.subqueues():
+            queue, waiting, held = subqueue.place.queue, subqueue.waiting, self._held.counts.get(subqueue.place, 0)
             if queue != UNREADABLE:
-                behind, since_ms = self._ordering.waiting_in(line.place)
-                since_ms = min(since_ms or line.since_ms, line.since_ms) if waiting else since_ms
+                behind, since_ms = self._ordering.waiting_in(subqueue.place)
+                since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms) if waiting else since_ms
                 waiting += behind
-                dispatched = max(0, len(line.open) - waiting - held)
-                numbers = waiting, dispatched, held, 1, since_ms, in_doubt.get(line.place, 0), behind
+                dispatched = max(0, len(subqueue.open) - waiting - held)
+                numbers = waiting, dispatched, held, 1, since_ms, in_doubt.get(subqueue.place, 0), behind
                 one = QueueCount(queue.handler, queue.kind, queue.lane, *numbers)
                 counts[queue[:2]] = _sum(counts[queue[:2]], one) if queue[:2] in counts else one
         partitions = self._index.partitions.values()

@@ -89,14 +89,14 @@ class Batches:
 
     def mark(self, keys: Sequence[int]) -> None:
         if keys:
-            self._store.undisturbed.update(zip(keys, repeat(State.EXECUTING)))
+            self._store.undisturbed.update(zip(keys, repeat(State.MARKING)))
             self._steps.out.executes.setdefault(Outcome.DONE, []).extend(zip(keys, repeat(1)))
 
     def executed(self, keys: Sequence[int], answers: Sequence[ExecuteAnswer]) -> list[tuple[int, ExecuteAnswer]]:
         if ExecuteAnswer.OVERTAKEN in answers:
             return list(zip(keys, answers, strict=True))
         store = self._store
-        marked, others = self._sort(keys, State.EXECUTING)
+        marked, others = self._sort(keys, State.MARKING)
         for key in marked:
             del store.undisturbed[key]
         records = list(map(store.records.pop, marked))

@@ -80,13 +80,13 @@ class State(enum.Enum):
     STORING_RESULT = "storing its result"
     STORING_RETRY = "storing its retry"
     STORING_DEAD = "storing it as dead"
-    EXECUTING = "being marked"
+    MARKING = "being marked"
     FAILING = "failing"
     RELEASING = "releasing"
     DOUBTING = "becoming doubted"
 
 
-class Ended(NamedTuple):
+class RunEnd(NamedTuple):
     """The end of a run that did not succeed.
 
     Attributes:
@@ -129,8 +129,8 @@ class ClaimedTask:
     is_unwanted: bool = False  # it is being cancelled
     is_orphaned: bool = False  # while RELEASING: the answer to this claim was lost
     is_superseded: bool = False  # the run has no claim, and its attempt to get one was refused
-    pending: Ended | bytes | None = None  # the failure or result of a run that ended before its claim was answered
-    doubles: list[Record] = field(default_factory=list)  # further records of the key
+    pending: RunEnd | bytes | None = None  # the failure or result of a run that ended before its claim was answered
+    duplicates: list[Record] = field(default_factory=list)  # further records of the key
     history: deque[tuple[State, str]] = field(default_factory=lambda: deque(maxlen=HISTORY_MAX))
 
     @property

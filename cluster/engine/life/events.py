@@ -9,26 +9,26 @@ from __future__ import annotations
 from collections.abc import Container, Sequence, Set
 from dataclasses import dataclass
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.values.log.records import Source
 from quorate.consensus import ClaimAnswer, ExecuteAnswer
 from quorate.executor import Answer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Arrived:
+class RecordsArrived:
     """Dispatched records that are to be claimed."""
 
     records: Sequence[Record]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Adopted:
+class RunsAdopted:
     """Running or queued tasks that move from the fast path to `TaskLife`, without a claim so far.
 
     Send this event:
 
-    - when such a run ends without success: before `Endings`, after removing all its records from `FastPath`;
+    - when such a run ends without success: before `RunsEnded`, after removing all its records from `FastPath`;
     - when a record that must be claimed arrives for a key that is running without a claim;
     - with `is_revoked`, for all tasks of a revoked partition that are still running.
     """
@@ -38,7 +38,7 @@ class Adopted:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Claimed:
+class ClaimAnswered:
     """The answers to `Claim`. `doubted` are the HELD keys that the local replica shows as in doubt."""
 
     keys: Sequence[int]
@@ -47,8 +47,8 @@ class Claimed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Executed:
-    """The answers to `Execute` or `ExecuteUnclaimed`. `outcome` is the outcome that was proposed."""
+class MarkAnswered:
+    """The answers to `MarkClaimed` or `MarkUnclaimed`. `outcome` is the outcome that was proposed."""
 
     keys: Sequence[int]
     answers: Sequence[ExecuteAnswer]
@@ -87,7 +87,7 @@ class CheckAnswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Succeeded:
+class RunsSucceeded:
     """Runs that succeeded. `results` has one item per key, or is empty."""
 
     keys: Sequence[int]
@@ -95,18 +95,18 @@ class Succeeded:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Endings:
+class RunsEnded:
     """Runs that did not succeed and have certainly stopped.
 
     The next attempt may start immediately, so report a timed-out thread only after it has stopped. RETURNED means that
     the run never started, and CANCELLED that it did.
     """
 
-    endings: Sequence[Ended]
+    endings: Sequence[RunEnd]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kept:
+class WriteAcked:
     """Kafka has acknowledged a result, or all in-sync replicas have acknowledged a retry or a dead record."""
 
     keys: Sequence[int]
@@ -114,7 +114,7 @@ class Kept:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revoked:
-    """An assignment or loan is over, so none of its tasks starts any more. Its runs without a claim come as `Adopted`."""
+    """An assignment or loan is over, so none of its tasks starts any more. Its runs without a claim come as `RunsAdopted`."""
 
     origin: tuple[Source, int]
 
@@ -127,7 +127,7 @@ class SessionOpened:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Lease:
+class LeaseChanged:
     """The lease was renewed, or, if `is_held` is false, has only enough time left to kill the running tasks."""
 
     is_held: bool
@@ -139,7 +139,7 @@ class Stopping:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Unwanted:
+class CancelsChanged:
     """All keys that are being cancelled. The shell itself interrupts their runs.
 
     Send this event on every change, before the node acknowledges the cancellation.
@@ -161,22 +161,22 @@ class Tick:
 
 
 Event = (
-    Arrived
-    | Adopted
-    | Claimed
-    | Executed
+    RecordsArrived
+    | RunsAdopted
+    | ClaimAnswered
+    | MarkAnswered
     | FailAnswered
     | ReleaseAnswered
     | DoubtAnswered
     | CheckAnswered
-    | Succeeded
-    | Endings
-    | Kept
+    | RunsSucceeded
+    | RunsEnded
+    | WriteAcked
     | Revoked
     | SessionOpened
-    | Lease
+    | LeaseChanged
     | Stopping
-    | Unwanted
+    | CancelsChanged
     | FastPathBusy
     | Tick
 )

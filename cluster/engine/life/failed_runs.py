@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import StoreDead, StoreRetry
-from quorate.cluster.engine.life.retry_record import PROMISED, NextAttempt, Retrying, with_tenant
+from quorate.cluster.engine.life.retry_record import PROMISED, NextAttempt, RetryPlanner, with_tenant
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.legacy_topics import lane_topic
@@ -28,21 +28,21 @@ ENDINGS = {
 }
 
 
-def ended_as(ending: Ending, outcome: Outcome, record: Record, retrying: Retrying) -> Ended:
+def describe_end(ending: Ending, outcome: Outcome, record: Record, retrying: RetryPlanner) -> RunEnd:
     """Describe a run that did not succeed, with the retry policy's decision if it failed or its process died."""
     error = outcome.error or ""
     if ending not in (Ending.FAILED, Ending.DIED):
-        return Ended(outcome.key, ending, error)
+        return RunEnd(outcome.key, ending, error)
     if outcome.traceback:
         error = f"{error}\n{outcome.traceback}"
     fault = fault_of(outcome)
-    verdict = retrying.judge(decode_envelope(record.value), fault, error)
-    return Ended(
+    verdict = retrying.decide(decode_envelope(record.value), fault, error)
+    return RunEnd(
         outcome.key, ending, error, verdict.after_s, verdict.rule, verdict.reason, fault.classes, fault.next_arguments
     )
 
 
-def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, now_ms: int) -> NextAttempt:
+def retry_record(instruction: StoreRetry, record: Record, retrying: RetryPlanner, now_ms: int) -> NextAttempt:
     """Return the record of the next attempt, and the delay topic for it."""
     envelope = decode_envelope(with_tenant(record.value, record.place.queue.tenant))
     return retrying.retry(
@@ -58,7 +58,7 @@ def retry_record(instruction: StoreRetry, record: Record, retrying: Retrying, no
     )
 
 
-def dead_record(instruction: StoreDead, record: Record, retrying: Retrying, now_ms: int) -> bytes:
+def dead_record(instruction: StoreDead, record: Record, retrying: RetryPlanner, now_ms: int) -> bytes:
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
     attempts = retrying.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
     queue = record.place.queue

@@ -1,7 +1,7 @@
 """The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim (pure).
 
     Delivered -> Run -> (Done) -> StoreResults? -> (Stored) -> Mark -> (Marked) -> Complete
-    Delivered -> Run -> (Ran) -> GiveBack                                  it did not start, or its outcome was lost
+    Delivered -> Run -> (RunAborted) -> GiveBack                           it did not start, or its outcome was lost
     Delivered -> Mark -> (Marked) -> Complete                              purged, cancelled or expired
     Delivered -> StoreDead -> (Stored) -> Mark -> (Marked) -> Complete     it can never run
 
@@ -22,8 +22,8 @@ from typing import assert_never
 
 from quorate.cluster.engine.life.fast_path_events import (
     LEVELS,
-    Bury,
     Complete,
+    DeadLetter,
     Delivered,
     Disposal,
     Done,
@@ -35,8 +35,8 @@ from quorate.cluster.engine.life.fast_path_events import (
     Mark,
     Marked,
     Overtaken,
-    Ran,
     Run,
+    RunAborted,
     Stored,
     StoreDead,
     StoreResults,
@@ -57,7 +57,7 @@ class FastPath:
         self._running: dict[int, Entry] = {}
         self._ended: dict[int, Entry] = {}  # tasks that wait only for a Kafka write or a mark
         self._after_store: dict[int, str] = {}  # the outcome to mark
-        self._doubles: dict[int, list[Entry]] = {}  # further records of keys in flight, possibly of other attempts
+        self._duplicates: dict[int, list[Entry]] = {}  # further records of keys in flight, possibly of other attempts
         self.held_bytes = 0  # the total size of the records
 
     def __len__(self) -> int:
@@ -96,21 +96,21 @@ class FastPath:
         """Return whether the task's mark is in progress, or waits only for a Kafka write."""
         return key in self._ended
 
-    def give_up(self, key: int) -> list[Entry]:
+    def remove_running(self, key: int) -> list[Entry]:
         """Remove a running or queued task, and return all its records to the caller. Return [] for any other key."""
         entry = self._running.pop(key, None)
         if entry is None:
             return []
         self.held_bytes -= len(entry[2])
-        return [entry, *self._pop_doubles(key)]
+        return [entry, *self._pop_duplicates(key)]
 
-    def add_double(self, key: int, entry: Entry) -> None:
+    def add_duplicate(self, key: int, entry: Entry) -> None:
         """Keep a further record of a key in flight."""
         self.held_bytes += len(entry[2])
-        self._doubles.setdefault(key, []).append(entry)
+        self._duplicates.setdefault(key, []).append(entry)
 
-    def _pop_doubles(self, key: int) -> list[Entry]:
-        entries = self._doubles.pop(key, [])
+    def _pop_duplicates(self, key: int) -> list[Entry]:
+        entries = self._duplicates.pop(key, [])
         self.held_bytes -= sum(len(entry[2]) for entry in entries)
         return entries
 
@@ -124,7 +124,7 @@ class FastPath:
                 return self._complete(event.keys)
             case Overtaken(keys=keys, outcome=outcome):  # the mark is valid under the current session
                 return [Mark(keys=keys, outcome=outcome)]
-            case Ran():
+            case RunAborted():
                 return self._ran(event)
             case Stored():
                 return self._stored(event.keys)
@@ -154,7 +154,7 @@ class FastPath:
         instructions: list[Instruction] = []
         for key, entry, row in zip(keys, entries, rows, strict=True):
             if key in self._running or key in self._ended:
-                self.add_double(key, entry)
+                self.add_duplicate(key, entry)
             elif (disposal := event.disposals.get(key)) is not None:
                 self.held_bytes += len(entry[2])
                 instructions.append(self._dispose(key, entry, disposal))
@@ -176,7 +176,7 @@ class FastPath:
         match disposal:
             case Drop():
                 return Mark(keys=[key], outcome=disposal.outcome)
-            case Bury():
+            case DeadLetter():
                 self._after_store[key] = "dead"
                 return StoreDead(key=key, raw_key=b"", value=entry[2], reason=disposal.reason, queue=entry[0].queue)
             case _:
@@ -197,7 +197,7 @@ class FastPath:
         self._after_store.update(zip(keys, repeat("done")))
         return [StoreResults(keys=keys, results=results)]
 
-    def _ran(self, event: Ran) -> list[Instruction]:
+    def _ran(self, event: RunAborted) -> list[Instruction]:
         key = event.key
         entry = self._running.get(key)
         if entry is None:
@@ -210,7 +210,7 @@ class FastPath:
                 del self._running[key]
                 return [self._dispose(key, entry, Drop(outcome="expired"))]
             case Ending.RETURNED | Ending.LOST:
-                return [GiveBack(place=place, offsets=[offset]) for place, offset, _ in self.give_up(key)]
+                return [GiveBack(place=place, offsets=[offset]) for place, offset, _ in self.remove_running(key)]
             case Ending.FAILED | Ending.DIED | Ending.MISSING:
                 raise ValueError(f"key {key} ended as {event.ending.value}: it is to be claimed first")
             case _:
@@ -230,8 +230,8 @@ class FastPath:
             Complete(place=place, offsets=[entry[1] for entry in group])
             for place, group in groupby(entries, itemgetter(0))
         ]
-        if self._doubles:
+        if self._duplicates:
             for key in keys:
-                for place, offset, _ in self._pop_doubles(key):
+                for place, offset, _ in self._pop_duplicates(key):
                     instructions.append(Complete(place=place, offsets=[offset]))
         return instructions

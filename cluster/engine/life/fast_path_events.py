@@ -39,13 +39,13 @@ class Drop:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Bury:
+class DeadLetter:
     """The task can never run: dead-letter it, mark it as dead, then complete its offset."""
 
     reason: str
 
 
-Disposal = Drop | Bury  # what to do with a record instead of running it
+Disposal = Drop | DeadLetter  # what to do with a record instead of running it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +87,7 @@ class Done:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ran:
+class RunAborted:
     """One run ended without success or failure: CANCELLED, EXPIRED, LOST or RETURNED."""
 
     key: int
@@ -114,7 +114,7 @@ class Overtaken:
     outcome: str
 
 
-Event = Delivered | Undecodable | Done | Ran | Stored | Marked | Overtaken
+Event = Delivered | Undecodable | Done | RunAborted | Stored | Marked | Overtaken
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,7 +21,7 @@ Pair = tuple[int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """Claim these `(key, after)` pairs, and answer with `Claimed`.
+    """Claim these `(key, after)` pairs, and answer with `ClaimAnswered`.
 
     Repeat the call under its ID until the answer is known. If the session was closed, call again in the next session.
     If the ledger has forgotten the ID, a new call finds the key HELD by this session. That attempt never started, and
@@ -33,7 +33,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """Run these tasks, and answer with `Succeeded` or `Endings`.
+    """Run these tasks, and answer with `RunsSucceeded` or `RunsEnded`.
 
     No task may start after the lease of `session` may have ended; it is RETURNED instead. The batch carries that
     deadline, and the runner checks its clock immediately before each start. If the node has a new session by now, the
@@ -58,7 +58,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
-    """Stop runs whose claims are lost or about to be, and answer with `Succeeded` or `Endings` as usual.
+    """Stop runs whose claims are lost or about to be, and answer with `RunsSucceeded` or `RunsEnded` as usual.
 
     Withdraw a run that has not started. Otherwise cancel it and kill it soon after, so that it ends before its
     session's lease. A run that succeeds first is reported as a success.
@@ -69,7 +69,7 @@ class Stop:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreResults:
-    """Write the results, retrying until Kafka acknowledges them, and answer with `Kept`."""
+    """Write the results, retrying until Kafka acknowledges them, and answer with `WriteAcked`."""
 
     keys: Sequence[int]
     results: Sequence[bytes]
@@ -77,12 +77,12 @@ class StoreResults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreRetry:
-    """Write the record of the next attempt, retrying until all in-sync replicas have it, and answer with `Kept`.
+    """Write the record of the next attempt, retrying until all in-sync replicas have it, and answer with `WriteAcked`.
 
     The record is a copy with `after` set to `attempt`, due in `after_s`, and with this attempt added to its history.
     The failure counts under `rule` if `is_counted`, and as `uncounted` otherwise. `deaths` replaces `Record.deaths`.
 
-    `Fail` follows only after `Kept`. In the opposite order, a crash between the two would lose the task.
+    `Fail` follows only after `WriteAcked`. In the opposite order, a crash between the two would lose the task.
     """
 
     key: int
@@ -97,7 +97,7 @@ class StoreRetry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreDead:
-    """Write the task to the dead-letter topic, and answer with `Kept` once all in-sync replicas have it.
+    """Write the task to the dead-letter topic, and answer with `WriteAcked` once all in-sync replicas have it.
 
     The record has the task's whole history, including this attempt and its `error`. `classes` are the class names of
     the raised exception, and `outcome` is the outcome with which the key will be marked.
@@ -112,8 +112,8 @@ class StoreDead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Execute:
-    """Mark these `(key, attempt)` pairs, and answer with `Executed`.
+class MarkClaimed:
+    """Mark these `(key, attempt)` pairs, and answer with `MarkAnswered`.
 
     Propose the marks until a quorum commits them. The attempt identifies the claim, so a later session may do so.
     """
@@ -123,8 +123,8 @@ class Execute:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ExecuteUnclaimed:
-    """Like `Execute`, for tasks that ran without a claim."""
+class MarkUnclaimed:
+    """Like `MarkClaimed`, for tasks that ran without a claim."""
 
     keys: Sequence[int]
     outcome: str
@@ -165,8 +165,8 @@ Instruction = (
     | StoreResults
     | StoreRetry
     | StoreDead
-    | Execute
-    | ExecuteUnclaimed
+    | MarkClaimed
+    | MarkUnclaimed
     | Fail
     | Release
     | Doubt
@@ -175,7 +175,7 @@ Instruction = (
 )
 
 
-class Gathered:
+class InstructionBuffer:
     """Batches the instructions for one event. No key appears in two of them, so their order does not matter."""
 
     __slots__ = (
@@ -215,8 +215,8 @@ class Gathered:
         if self.results:
             keys, results = zip(*self.results, strict=True)
             out.append(StoreResults(keys=keys, results=results))
-        out += (Execute(pairs=pairs, outcome=outcome) for outcome, pairs in self.executes.items())
-        out += (ExecuteUnclaimed(keys=keys, outcome=outcome) for outcome, keys in self.marks.items())
+        out += (MarkClaimed(pairs=pairs, outcome=outcome) for outcome, pairs in self.executes.items())
+        out += (MarkUnclaimed(keys=keys, outcome=outcome) for outcome, keys in self.marks.items())
         if self.fails:
             out.append(Fail(pairs=self.fails))
         out += (Complete(place=place, offsets=offsets) for place, offsets in self.completed.items())

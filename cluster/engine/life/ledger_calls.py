@@ -18,8 +18,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, assert_never
 
-from quorate.cluster.engine.life.events import Claimed, DoubtAnswered, Event, Executed, FailAnswered, ReleaseAnswered
-from quorate.cluster.engine.life.instructions import Claim, Doubt, Execute, ExecuteUnclaimed, Fail, Pair, Release
+from quorate.cluster.engine.life.events import (
+    ClaimAnswered,
+    DoubtAnswered,
+    Event,
+    FailAnswered,
+    MarkAnswered,
+    ReleaseAnswered,
+)
+from quorate.cluster.engine.life.instructions import Claim, Doubt, Fail, MarkClaimed, MarkUnclaimed, Pair, Release
 from quorate.consensus import Claim as Entry
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError, ExecuteAnswer, OutcomeUnknown
 
@@ -29,7 +36,7 @@ GATHER_S = 0.010
 UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
 AGAIN_S = 0.2  # the delay before an unanswered call is repeated
 
-Asked = Claim | Release | Fail | Execute | ExecuteUnclaimed | Doubt
+Asked = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
 
 
 class Ledger(Protocol):
@@ -95,9 +102,9 @@ class LedgerCalls:
                 self._gather((CallKind.RELEASE, ""), pairs)
             case Fail(pairs=pairs):
                 self._gather((CallKind.FAIL, ""), pairs)
-            case Execute(pairs=pairs, outcome=outcome):
+            case MarkClaimed(pairs=pairs, outcome=outcome):
                 self._gather((CallKind.EXECUTE, outcome), pairs)
-            case ExecuteUnclaimed(keys=keys, outcome=outcome):
+            case MarkUnclaimed(keys=keys, outcome=outcome):
                 self._gather((CallKind.EXECUTE_UNCLAIMED, outcome), keys)
             case Doubt(key=key, why=why):
                 self._gather((CallKind.DOUBT, why), [key])
@@ -206,13 +213,13 @@ class LedgerCalls:
         sort = call.queue[0]
         match sort:
             case CallKind.CLAIM:
-                return Claimed(keys=keys, answers=answers, doubted=self._doubted(keys, answers))
+                return ClaimAnswered(keys=keys, answers=answers, doubted=self._doubted(keys, answers))
             case CallKind.RELEASE:
                 return ReleaseAnswered(keys=keys, owns=answers)
             case CallKind.FAIL:
                 return FailAnswered(keys=keys, owns=answers)
             case CallKind.EXECUTE | CallKind.EXECUTE_UNCLAIMED:
-                return Executed(keys=keys, answers=answers, outcome=call.queue[1])
+                return MarkAnswered(keys=keys, answers=answers, outcome=call.queue[1])
             case CallKind.DOUBT:
                 return DoubtAnswered(keys=keys, doubted=set(answers))
             case _:

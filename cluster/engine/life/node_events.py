@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container
 
 from quorate.cluster.engine.life.claimed_task import ClaimedTask, State
-from quorate.cluster.engine.life.events import Adopted
+from quorate.cluster.engine.life.events import RunsAdopted
 from quorate.cluster.engine.life.steps import Steps
 from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.cluster.values.log.records import Source
@@ -15,7 +15,7 @@ class NodeEvents:
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
-    def adopted(self, event: Adopted) -> None:
+    def adopted(self, event: RunsAdopted) -> None:
         for record in event.records:
             task = ClaimedTask(record=record, state=State.RUNNING)
             assert record.task.key not in self._store.records, "a run without a claim beside a claimed task of its key"
@@ -29,20 +29,20 @@ class NodeEvents:
 
     def revoked(self, origin: tuple[Source, int]) -> None:
         for task in self._store.all():
-            self._give_back_doubles(task, origin)
+            self._give_back_duplicates(task, origin)
             if task.record.place.origin == origin:
                 self._leave(task)
                 if task.state is State.RUNNING and not (task.attempt or task.is_claiming):
                     self._claim_running(task)
 
-    def _give_back_doubles(self, task: ClaimedTask, origin: tuple[Source, int] | None) -> None:
+    def _give_back_duplicates(self, task: ClaimedTask, origin: tuple[Source, int] | None) -> None:
         """Give back the further records of a key that came from `origin`, or all of them."""
-        doubles, task.doubles = task.doubles, []
-        for record in doubles:
+        duplicates, task.duplicates = task.duplicates, []
+        for record in duplicates:
             if origin in (None, record.place.origin):
                 self._steps.give_back(record)
             else:
-                task.doubles.append(record)
+                task.duplicates.append(record)
 
     def _leave(self, task: ClaimedTask) -> None:
         task.is_gone = True
@@ -54,7 +54,7 @@ class NodeEvents:
     def stopping(self) -> None:
         self._store.is_stopping = True
         for task in self._store.all():
-            self._give_back_doubles(task, None)
+            self._give_back_duplicates(task, None)
             self._leave(task)
 
     def session_opened(self, session: int) -> None:

@@ -12,8 +12,16 @@ from itertools import repeat
 from typing import Any
 
 from quorate.cluster.engine.life.claimed_task import Record, Terms
-from quorate.cluster.engine.life.events import Arrived
-from quorate.cluster.engine.life.fast_path_events import LEVELS, Bury, Delivered, Disposal, Drop, Event, Undecodable
+from quorate.cluster.engine.life.events import RecordsArrived
+from quorate.cluster.engine.life.fast_path_events import (
+    LEVELS,
+    DeadLetter,
+    Delivered,
+    Disposal,
+    Drop,
+    Event,
+    Undecodable,
+)
 from quorate.cluster.engine.life.retry_record import answered_of, deaths_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
@@ -58,7 +66,7 @@ class RecordSorter:
     ) -> None:
         self._terms, self._claimed, self._unwanted, self._rules = terms, claimed, unwanted, rules
 
-    def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | Arrived]:
+    def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
         """Return the events for a batch. `claims` has the ledger's entries for its keys."""
         keys = decode_keys(records.keys)
         is_usual = not claims and records.offsets[0] >= records.suspect_below
@@ -67,12 +75,12 @@ class RecordSorter:
             terms = self._terms.terms_of(columns.handlers)
             plain = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
             if terms and (records.must_claim or plain == {False}):
-                return [Arrived(records=_to_claim(records, keys, columns, terms))]
+                return [RecordsArrived(records=_to_claim(records, keys, columns, terms))]
             if plain == {True} and self._claimed.isdisjoint(keys):
                 return [_delivered(records, keys, columns)]
         return self._one_by_one(records, claims, None)
 
-    def discard(self, records: RawRecords, outcome: str) -> list[Event | Arrived]:
+    def discard(self, records: RawRecords, outcome: str) -> list[Event | RecordsArrived]:
         """Return the events that mark these tasks with an outcome without running them."""
         return self._one_by_one(records, {}, Drop(outcome=outcome))
 
@@ -85,8 +93,10 @@ class RecordSorter:
             queue.handler, queue.lane, min(columns.submitted_ms)
         )
 
-    def _one_by_one(self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None) -> list[Event | Arrived]:
-        place, events = records.place, list[Event | Arrived]()
+    def _one_by_one(
+        self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
+    ) -> list[Event | RecordsArrived]:
+        place, events = records.place, list[Event | RecordsArrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
         disposals: dict[int, Disposal] = {}
@@ -103,7 +113,7 @@ class RecordSorter:
             try:
                 terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
             except HandlerError as error:
-                disposal, terms = disposal or Bury(reason=str(error)), self._terms.terms_if_any(envelope.handler)
+                disposal, terms = disposal or DeadLetter(reason=str(error)), self._terms.terms_if_any(envelope.handler)
             is_first_run = terms.guarantee is Guarantee.AT_LEAST_ONCE and not envelope.after
             is_first_run = is_first_run and CLAIMED not in envelope.options
             is_suspect = offset < records.suspect_below
@@ -119,7 +129,7 @@ class RecordSorter:
             unclaimed.append((key, offset, value, envelope))
         if unclaimed:
             events.append(_with_options(records, unclaimed, disposals))
-        return [*events, Arrived(records=claimed)] if claimed else events
+        return [*events, RecordsArrived(records=claimed)] if claimed else events
 
 
 def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> Delivered:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, Ended, State
+from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, RunEnd, State
 from quorate.cluster.engine.life.events import CheckAnswered
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.steps import Steps
@@ -73,7 +73,7 @@ class RunRules:
         else:
             self._steps.store_result(task, result)
 
-    def ended(self, task: ClaimedTask, ended: Ended) -> None:
+    def ended(self, task: ClaimedTask, ended: RunEnd) -> None:
         """Handle a run that did not succeed."""
         steps, terms = self._steps, task.record.terms
         if task.is_claiming:
@@ -131,14 +131,14 @@ class RunRules:
         else:
             self._steps.mark(task, Outcome.EXPIRED)
 
-    def _ended_unwanted(self, task: ClaimedTask, ended: Ended) -> None:
+    def _ended_unwanted(self, task: ClaimedTask, ended: RunEnd) -> None:
         """Handle a cancelled run that did not succeed. An exactly-once task is checked at its next claim."""
         if task.record.terms.guarantee is Guarantee.EXACTLY_ONCE:
             self._steps.store_retry(task, 0.0, ended.error or "cancelled", rule=None)
         else:
             self._steps.mark(task, Outcome.CANCELLED)
 
-    def _ended_without_claim(self, task: ClaimedTask, ended: Ended) -> None:
+    def _ended_without_claim(self, task: ClaimedTask, ended: RunEnd) -> None:
         steps = self._steps
         if task.is_superseded:  # the session that now holds the key also has its record
             steps.drop(task)

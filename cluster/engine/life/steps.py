@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.cluster.engine.life.claimed_task import SUSPECT_DEATHS, ClaimedTask, Record, State
-from quorate.cluster.engine.life.instructions import Doubt, Gathered, GiveBack, StoreDead, StoreRetry
+from quorate.cluster.engine.life.instructions import Doubt, GiveBack, InstructionBuffer, StoreDead, StoreRetry
 from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import Outcome
 from quorate.executor import Task
@@ -22,7 +22,7 @@ class Steps:
 
     def __init__(self, store: TaskStore) -> None:
         self._store = store
-        self.out = Gathered()
+        self.out = InstructionBuffer()
 
     # -- ledger steps
 
@@ -62,7 +62,7 @@ class Steps:
         self.out.fails.append((task.key, task.attempt))
 
     def mark(self, task: ClaimedTask, outcome: str) -> None:
-        task.state, task.outcome = State.EXECUTING, outcome
+        task.state, task.outcome = State.MARKING, outcome
         if task.attempt:
             self.out.executes.setdefault(outcome, []).append((task.key, task.attempt))
         else:
@@ -160,11 +160,11 @@ class Steps:
         """Complete the task's record. `is_final` means that its key is executed, so its other records complete too."""
         self.complete(task.record)
         self._store.remove(task)
-        if task.doubles:
-            settled = [each for each in task.doubles if is_final or each.after == task.record.after]
+        if task.duplicates:
+            settled = [each for each in task.duplicates if is_final or each.after == task.record.after]
             for record in settled:
                 self.complete(record)
-            self._go_on_with([each for each in task.doubles if each not in settled])
+            self._go_on_with([each for each in task.duplicates if each not in settled])
 
     def give_back(self, record: Record) -> None:
         self.out.single.append(GiveBack(place=record.place, offsets=[record.offset]))
@@ -174,10 +174,10 @@ class Steps:
         self.give_back(task.record)
         self._store.remove(task)
         if self._store.is_stopping:
-            for record in task.doubles:
+            for record in task.duplicates:
                 self.give_back(record)
         else:
-            self._go_on_with(task.doubles)
+            self._go_on_with(task.duplicates)
 
     def requeue(self, task: ClaimedTask) -> None:
         """Let a task that holds no claim wait for a worker again. One that is being cancelled is claimed and marked."""
@@ -186,9 +186,9 @@ class Steps:
         else:
             self.drop(task)
 
-    def _go_on_with(self, doubles: list[Record]) -> None:
-        if doubles:
-            task = ClaimedTask(record=doubles[0], doubles=doubles[1:])
+    def _go_on_with(self, duplicates: list[Record]) -> None:
+        if duplicates:
+            task = ClaimedTask(record=duplicates[0], duplicates=duplicates[1:])
             self._store.add(task)
             self.claim(task)
 

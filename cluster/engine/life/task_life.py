@@ -1,6 +1,6 @@
 """The state machine that takes a claimed task from record to completed offset, under all three guarantees (pure).
 
-    Arrived -> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
+    record --> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
                      -> RECOVER -> check          exactly-once: an earlier attempt may have taken effect
                                 -> run            at-least-once
                                 -> store as dead  at-most-once: "abandoned"
@@ -40,29 +40,29 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any, NamedTuple, assert_never
 
 from quorate.cluster.engine.life.batches import Batches, distinct
-from quorate.cluster.engine.life.claimed_task import ClaimedTask, Ended, Record, State
+from quorate.cluster.engine.life.claimed_task import ClaimedTask, Record, RunEnd, State
 from quorate.cluster.engine.life.events import (
-    Adopted,
-    Arrived,
+    CancelsChanged,
     CheckAnswered,
-    Claimed,
+    ClaimAnswered,
     DoubtAnswered,
-    Endings,
     Event,
-    Executed,
     FailAnswered,
     FastPathBusy,
-    Kept,
-    Lease,
+    LeaseChanged,
+    MarkAnswered,
+    RecordsArrived,
     ReleaseAnswered,
     Revoked,
+    RunsAdopted,
+    RunsEnded,
+    RunsSucceeded,
     SessionOpened,
     Stopping,
-    Succeeded,
     Tick,
-    Unwanted,
+    WriteAcked,
 )
-from quorate.cluster.engine.life.instructions import Gathered, Instruction
+from quorate.cluster.engine.life.instructions import Instruction, InstructionBuffer
 from quorate.cluster.engine.life.node_events import NodeEvents
 from quorate.cluster.engine.life.run_rules import SUSPECTED, RunRules
 from quorate.cluster.engine.life.steps import Steps
@@ -99,16 +99,16 @@ class TaskLife:
         self.stray_count = 0
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
         self._transitions: Mapping[tuple[State, type], Callable[[ClaimedTask, Any], None]] = {
-            (State.CLAIMING, Claimed): self._claim_answered,
+            (State.CLAIMING, ClaimAnswered): self._claim_answered,
             (State.SETTLING, Tick): self._check_is_due,
             (State.CHECKING, CheckAnswered): self._rules.checked,
-            (State.RUNNING, Claimed): self._claimed_while_running,
-            (State.RUNNING, Succeeded): self._rules.succeeded,
-            (State.RUNNING, Endings): self._rules.ended,
-            (State.STORING_RESULT, Kept): self._result_stored,
-            (State.STORING_RETRY, Kept): self._retry_stored,
-            (State.STORING_DEAD, Kept): self._dead_stored,
-            (State.EXECUTING, Executed): self._marked,
+            (State.RUNNING, ClaimAnswered): self._claimed_while_running,
+            (State.RUNNING, RunsSucceeded): self._rules.succeeded,
+            (State.RUNNING, RunsEnded): self._rules.ended,
+            (State.STORING_RESULT, WriteAcked): self._result_stored,
+            (State.STORING_RETRY, WriteAcked): self._retry_stored,
+            (State.STORING_DEAD, WriteAcked): self._dead_stored,
+            (State.MARKING, MarkAnswered): self._marked,
             (State.FAILING, FailAnswered): self._failed,
             (State.RELEASING, ReleaseAnswered): self._released,
             (State.DOUBTING, DoubtAnswered): self._doubted,
@@ -118,7 +118,7 @@ class TaskLife:
         return len(self._store.records)
 
     def __contains__(self, key: int) -> bool:
-        """Return whether the key is in flight here. If so, report the end of its run with `Succeeded` or `Endings`."""
+        """Return whether the key is in flight here. If so, report the end of its run with `RunsSucceeded` or `RunsEnded`."""
         return key in self._store.records
 
     @property
@@ -172,20 +172,20 @@ class TaskLife:
         self._store.check_invariants()
 
     def handle(self, event: Event, now: float) -> list[Instruction]:
-        self._store.now, self._steps.out = now, Gathered()
+        self._store.now, self._steps.out = now, InstructionBuffer()
         match event:
-            case Arrived():
+            case RecordsArrived():
                 self._arrived(event)
-            case Claimed():
+            case ClaimAnswered():
                 self._claimed(event)
-            case Succeeded():
-                self._apply(Succeeded, self._batches.succeeded(event.keys, event.results))
-            case Executed():
-                self._apply(Executed, self._batches.executed(event.keys, event.answers))
-            case Kept():
-                self._apply(Kept, ((key, None) for key in self._batches.kept(event.keys)))
-            case Endings():
-                self._apply(Endings, ((ended.key, ended) for ended in event.endings))
+            case RunsSucceeded():
+                self._apply(RunsSucceeded, self._batches.succeeded(event.keys, event.results))
+            case MarkAnswered():
+                self._apply(MarkAnswered, self._batches.executed(event.keys, event.answers))
+            case WriteAcked():
+                self._apply(WriteAcked, ((key, None) for key in self._batches.kept(event.keys)))
+            case RunsEnded():
+                self._apply(RunsEnded, ((ended.key, ended) for ended in event.endings))
             case CheckAnswered():
                 self._apply(CheckAnswered, [(event.key, event)])
             case FailAnswered():
@@ -196,17 +196,17 @@ class TaskLife:
                 self._apply(DoubtAnswered, ((key, key in event.doubted) for key in event.keys))
             case Tick():
                 self._tick()
-            case Adopted():
+            case RunsAdopted():
                 self._node_events.adopted(event)
             case Revoked():
                 self._node_events.revoked(event.origin)
             case SessionOpened():
                 self._node_events.session_opened(event.session)
-            case Lease():
+            case LeaseChanged():
                 self._node_events.lease(is_held=event.is_held)
             case Stopping():
                 self._node_events.stopping()
-            case Unwanted():
+            case CancelsChanged():
                 self._node_events.unwanted(event.keys)
             case FastPathBusy():
                 self._store.is_fast_path_busy = event.is_busy
@@ -230,10 +230,10 @@ class TaskLife:
 
     # -- records and claims
 
-    def _arrived(self, event: Arrived) -> None:
+    def _arrived(self, event: RecordsArrived) -> None:
         for record in self._batches.arrived(event.records):
             if (task := self._store.get(record.task.key)) is not None:
-                task.doubles.append(record)
+                task.duplicates.append(record)
             elif self._store.is_stopping:
                 self._steps.give_back(record)
             else:
@@ -241,11 +241,11 @@ class TaskLife:
                 self._store.add(task)
                 self._steps.claim(task)
 
-    def _claimed(self, event: Claimed) -> None:
+    def _claimed(self, event: ClaimAnswered) -> None:
         own = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
         self._node_events.session_opened(max(own, default=0))  # the answer may arrive before `SessionOpened`
         others = self._batches.claimed(event.keys, event.answers)
-        self._apply(Claimed, ((key, (answer, key in event.doubted)) for key, answer in others))
+        self._apply(ClaimAnswered, ((key, (answer, key in event.doubted)) for key, answer in others))
 
     def _claim_answered(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
         (answer, is_doubted), store, steps = detail, self._store, self._steps
@@ -257,7 +257,7 @@ class TaskLife:
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
                     steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it
-                elif isinstance(task.pending, Ended):
+                elif isinstance(task.pending, RunEnd):
                     ended, task.pending, task.state = task.pending, None, State.RUNNING
                     self._rules.ended(task, ended)
                 elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
@@ -303,7 +303,7 @@ class TaskLife:
                 task.is_superseded = True
         pending, task.pending = task.pending, None
         match pending:
-            case Ended():
+            case RunEnd():
                 self._rules.ended(task, pending)
             case bytes():
                 self._rules.succeeded(task, pending or None)

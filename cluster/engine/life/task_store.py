@@ -83,7 +83,7 @@ class TaskStore:
         for key, task in self.tasks.items():
             assert task.key == key
             assert task.record is self.records[key]
-            assert all(each.task.key == key and each is not task.record for each in task.doubles)
+            assert all(each.task.key == key and each is not task.record for each in task.duplicates)
             if task.state is State.CLAIMING:
                 assert not task.is_claiming
             if task.state in UNDER_A_CLAIM:

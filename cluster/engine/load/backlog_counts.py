@@ -20,7 +20,7 @@ from quorate.cluster.values.log.queues import (
 )
 from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 
-STAND_IN_MS = 60_000  # how long the last complete counts are used
+FALLBACK_MS = 60_000  # how long the last complete counts are used
 UNKNOWN_S = 1.0  # the assumed run time of a handler that has not been measured
 
 
@@ -149,7 +149,7 @@ class BacklogCounter:
         is_complete = 0 < partitions <= len(reported)
         if is_complete:
             self._complete, self._complete_ms = counts, now_ms
-        elif now_ms - self._complete_ms < STAND_IN_MS:
+        elif now_ms - self._complete_ms < FALLBACK_MS:
             for work, before in self._complete.items():
                 counts[work] = max(counts.get(work, before), before, key=unfinished)
         return counts.values(), is_complete

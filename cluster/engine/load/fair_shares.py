@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.consensus import Share
 
 
-class Used(NamedTuple):
+class LocalUsage(NamedTuple):
     """One handler's tasks on this node. `limit` is the local limit that applied when they were counted."""
 
     queued: int = 0
@@ -21,7 +21,7 @@ class Used(NamedTuple):
     limit: int = 0
 
 
-class Asked(NamedTuple):
+class ShareRequest(NamedTuple):
     """The new local `limit`, and the share to `hold` and the demand (`wanted`) to report to the ledger."""
 
     limit: int
@@ -29,7 +29,9 @@ class Asked(NamedTuple):
     wanted: int
 
 
-def ask(total: int, own: int, mine: Share, others: Mapping[int, Share], used: Used, turn: int) -> Asked:
+def plan_share(
+    total: int, own: int, mine: Share, others: Mapping[int, Share], used: LocalUsage, turn: int
+) -> ShareRequest:
     """Return this node's next limit and request.
 
     Args:
@@ -43,14 +45,14 @@ def ask(total: int, own: int, mine: Share, others: Mapping[int, Share], used: Us
     wanted = min(total, used.queued + used.running)
     is_any_short = any(share.wanted > share.held for share in others.values())
     if not is_any_short and wanted <= mine.held <= total:
-        return Asked(mine.held, *mine)
-    part = entitled(total, {session: share.wanted for session, share in others.items()} | {own: wanted}, turn)[own]
+        return ShareRequest(mine.held, *mine)
+    part = divide_fairly(total, {session: share.wanted for session, share in others.items()} | {own: wanted}, turn)[own]
     if part >= mine.held:
-        return Asked(mine.held, part, wanted)
-    return Asked(part, min(mine.held, max(part, used.running, used.limit)), wanted)
+        return ShareRequest(mine.held, part, wanted)
+    return ShareRequest(part, min(mine.held, max(part, used.running, used.limit)), wanted)
 
 
-def entitled(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:
+def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:
     """Divide `total` with max-min fairness: equal parts, capped at each session's demand. `turn` rotates the rest."""
     parts = dict.fromkeys(wants, 0)
     short = sorted(session for session, wanted in wants.items() if wanted)

@@ -52,7 +52,7 @@ class RunTotals:
 
 
 class RunHistory:
-    """The recent periods. One thread calls `look`, and other threads may read.
+    """The recent periods. One thread calls `update`, and other threads may read.
 
     Periods start at multiples of `PERIOD_MS`, so that those of all nodes can be summed.
     """
@@ -64,7 +64,7 @@ class RunHistory:
     def is_due(self, now_ms: int) -> bool:
         return now_ms // PERIOD_MS * PERIOD_MS != self._begin_ms
 
-    def look(self, totals: RunTotals, now_ms: int) -> None:
+    def update(self, totals: RunTotals, now_ms: int) -> None:
         """Close the current period if a new one has started."""
         if not self.is_due(now_ms):
             return

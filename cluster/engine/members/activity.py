@@ -10,7 +10,7 @@ from quorate.cluster.values.views import BacklogView, LanesView, NodeView, RunVi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Look:
+class ClusterSample:
     """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first."""
 
     at_s: float
@@ -50,7 +50,7 @@ class Activity:
     runs: tuple[RunView, ...]
 
 
-def activity(before: Look, now: Look) -> Activity:
+def activity(before: ClusterSample, now: ClusterSample) -> Activity:
     """Return the activity between two samples. A counter that was reset by a restart gives a rate of 0."""
     past_s = max(now.at_s - before.at_s, 1e-3)
     counted = {node.name: node.counters for node in before.nodes}

@@ -31,7 +31,7 @@ class NodeNews:
 
     Attributes:
         lanes: Its slots and mean run time by lane.
-        in_hand: The keys that are running or queued in its executor.
+        in_flight: The keys that are running or queued in its executor.
         handlers: The handlers that it can run.
         absent: The handlers that its remote workers had before its restart.
         parameters: The handlers' parameters, where known.
@@ -48,7 +48,7 @@ class NodeNews:
     name: str = ""
     api: str = ""
     lanes: Mapping[str, LaneLoad] = field(default_factory=dict)
-    in_hand: Sequence[int] = ()
+    in_flight: Sequence[int] = ()
     progress: Mapping[int, ProgressView] = field(default_factory=dict)
     handlers: Sequence[str] = ()
     absent: Sequence[str] = ()
@@ -81,7 +81,7 @@ def encode_news(news: NodeNews) -> bytes:
         "max_rate": dict(list(news.max_rate.items())[:HANDLERS_MAX]),
         "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
         "delayed": news.delayed,
-        "in_hand": list(news.in_hand[:KEYS_MAX]),
+        "in_hand": list(news.in_flight[:KEYS_MAX]),
         "progress": [
             [key, one.done, one.total, one.note[:NOTE_CHARACTERS_MAX]]
             for key, one in list(news.progress.items())[-PROGRESS_MAX:]
@@ -137,7 +137,7 @@ def decode_news(status: bytes) -> NodeNews:
             index=_index(*told["index"]) if "index" in told else _parked(*told.get("parked", ({}, 0))),
             delayed=None if told.get("delayed") is None else int(told["delayed"]),
             has_waiters=bool(told.get("waiters")),
-            in_hand=tuple(int(key) for key in told.get("in_hand", ())),
+            in_flight=tuple(int(key) for key in told.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))
                 for key, done, total, note in told.get("progress", ())

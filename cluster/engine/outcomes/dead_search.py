@@ -68,7 +68,7 @@ class DeadSearch:
     def is_by_name(self) -> bool:
         return bool(self.chosen.keys or self.chosen.places)
 
-    def look(self, record: StoredRecord) -> None:
+    def scan(self, record: StoredRecord) -> None:
         match decode_dead(record.value):
             case Settlement() as settlement:
                 self._settled(record, settlement)

@@ -42,7 +42,7 @@ class HistorySearch:
     def is_full(self) -> bool:
         return len(self.found) >= self.limit
 
-    def look(self, record: StoredRecord, rows: int | None = None) -> None:
+    def scan(self, record: StoredRecord, rows: int | None = None) -> None:
         """Search one block, or only its first `rows` runs."""
         chosen = self.chosen
         if record.stored_ms < chosen.since_ms - LATE_MS:

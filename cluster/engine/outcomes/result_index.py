@@ -71,7 +71,7 @@ class _OpenChunk:
     keys: list[int] = field(default_factory=list)
 
 
-class Newest(Generic[Item]):
+class BoundedCache(Generic[Item]):
     """The newest items by key, bounded in number and in bytes."""
 
     def __init__(self, size_of: Callable[[Item], int], *, items_max: int, bytes_max: int) -> None:
@@ -109,7 +109,7 @@ class ResultIndex:
     def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS, records_max: int = RECORDS_MAX) -> None:
         self._ttl_ms, self._chunk_ms = int(ttl_s * 1000), int(slack_s(ttl_s) * 1000) // CHUNK_SLACKS
         self._chunk_records, self._records_max = chunk_records, records_max
-        self._values: Newest[tuple[int, bytes]] = Newest(
+        self._values: BoundedCache[tuple[int, bytes]] = BoundedCache(
             lambda item: len(item[1]), items_max=VALUES_MAX, bytes_max=VALUES_BYTES_MAX
         )
         self._open: dict[int, _OpenChunk] = {}

@@ -2,7 +2,7 @@
 
 The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
 A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or
-interrupts those in flight. It then acknowledges the change (`looked`) and reports which of the tasks had started. Once
+interrupts those in flight. It then acknowledges the change (`acknowledge`) and reports which of the tasks had started. Once
 every open session has acknowledged, the key can safely be marked as cancelled (`engine/cancels/`).
 
 A key stays unwanted until it is executed, with any outcome, and all open sessions have acknowledged it. A node that
@@ -25,10 +25,10 @@ from quorate.consensus import CommandRefused, Context
 OPCODE = 68
 KEYS_MAX = 4000  # per command, at 9 bytes each
 UNWANTED_MAX = 50_000  # bounded because every change copies the dictionary
-BEGUN_KEPT = 10_000  # only the newest started keys are remembered
+STARTED_KEYS_MAX = 10_000  # only the newest started keys are remembered
 
 
-class Wish(NamedTuple):
+class CancelRequest(NamedTuple):
     """A cancellation request: the number of its change, and whether a running task may be killed."""
 
     number: int
@@ -42,14 +42,14 @@ class CancelsState:
     Attributes:
         number: The number of changes so far.
         unwanted: The pending cancellations by key.
-        looked: By open session, the newest change that it has acknowledged.
-        begun: By key, the session in which the task had started when it was cancelled.
+        acknowledged: By open session, the newest change that it has acknowledged.
+        started: By key, the session in which the task had started when it was cancelled.
     """
 
     number: int = 0
-    unwanted: Mapping[int, Wish] = field(default_factory=lambda: MappingProxyType({}))
-    looked: Mapping[int, int] = field(default_factory=lambda: MappingProxyType({}))
-    begun: Mapping[int, int] = field(default_factory=lambda: MappingProxyType({}))
+    unwanted: Mapping[int, CancelRequest] = field(default_factory=lambda: MappingProxyType({}))
+    acknowledged: Mapping[int, int] = field(default_factory=lambda: MappingProxyType({}))
+    started: Mapping[int, int] = field(default_factory=lambda: MappingProxyType({}))
 
 
 class CancelsTable:
@@ -68,8 +68,8 @@ class CancelsTable:
         match command:
             case [int(), "unwanted", list(keys), bool(is_forced)] if _are_keys(keys):
                 self.state = _with_unwanted(self.state, keys, is_forced, context)
-            case [int(), "looked", int(session), int(number), list(begun)] if _are_keys(begun):
-                self.state = _with_looked(self.state, session, number, begun, context)
+            case [int(), "looked", int(session), int(number), list(started)] if _are_keys(started):
+                self.state = _with_looked(self.state, session, number, started, context)
             case _:
                 raise CommandRefused("malformed cancellation")
         self.on_change()
@@ -77,16 +77,16 @@ class CancelsTable:
 
     def freeze(self) -> Iterator[bytes]:
         state = self.state
-        maps = (state.unwanted, state.looked, state.begun)
+        maps = (state.unwanted, state.acknowledged, state.started)
         return (bytes(msgpack.packb([one.number, *map(dict, maps)])) for one in (state,))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self.state = CancelsState()
         if pieces:
             number, wishes, *maps = msgpack.unpackb(pieces[0], strict_map_key=False)
-            unwanted = MappingProxyType({key: Wish(*wish) for key, wish in wishes.items()})
-            looked, begun = map(MappingProxyType, maps)
-            self.state = CancelsState(number=number, unwanted=unwanted, looked=looked, begun=begun)
+            unwanted = MappingProxyType({key: CancelRequest(*wish) for key, wish in wishes.items()})
+            acknowledged, started = map(MappingProxyType, maps)
+            self.state = CancelsState(number=number, unwanted=unwanted, acknowledged=acknowledged, started=started)
         self.on_change()
 
 
@@ -95,15 +95,15 @@ def unwanted(keys: Collection[int], *, is_forced: bool) -> list[Any]:
     return [OPCODE, "unwanted", list(keys), is_forced]
 
 
-def looked(session: int, number: int, begun: Collection[int]) -> list[Any]:
+def acknowledge(session: int, number: int, started: Collection[int]) -> list[Any]:
     """Return the command with which a session acknowledges the changes up to `number`. It is safe to repeat."""
-    return [OPCODE, "looked", session, number, list(begun)]
+    return [OPCODE, "looked", session, number, list(started)]
 
 
 def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, context: Context) -> CancelsState:
-    left = _left(state.unwanted, state.looked, context)
+    left = _left(state.unwanted, state.acknowledged, context)
     executed = context.executed.among(keys)
-    wish = Wish(state.number + 1, is_forced)
+    wish = CancelRequest(state.number + 1, is_forced)
     fresh = {
         key: wish
         for key in keys
@@ -119,26 +119,28 @@ def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, contex
     return replace(state, number=number, unwanted=MappingProxyType({**left, **fresh}))
 
 
-def _with_looked(state: CancelsState, session: int, number: int, begun: list[int], context: Context) -> CancelsState:
-    looked = {one: up_to for one, up_to in state.looked.items() if context.sessions.open(one)}
+def _with_looked(state: CancelsState, session: int, number: int, started: list[int], context: Context) -> CancelsState:
+    acknowledged = {one: up_to for one, up_to in state.acknowledged.items() if context.sessions.open(one)}
     if context.sessions.open(session):
-        looked[session] = max(number, looked.get(session, 0))
-    known = {**state.begun, **dict.fromkeys(begun, session)}
-    newest = dict(islice(known.items(), max(0, len(known) - BEGUN_KEPT), None))
+        acknowledged[session] = max(number, acknowledged.get(session, 0))
+    known = {**state.started, **dict.fromkeys(started, session)}
+    newest = dict(islice(known.items(), max(0, len(known) - STARTED_KEYS_MAX), None))
     return replace(
         state,
-        unwanted=MappingProxyType(_left(state.unwanted, looked, context)),
-        looked=MappingProxyType(looked),
-        begun=MappingProxyType(newest),
+        unwanted=MappingProxyType(_left(state.unwanted, acknowledged, context)),
+        acknowledged=MappingProxyType(acknowledged),
+        started=MappingProxyType(newest),
     )
 
 
-def _left(unwanted: Mapping[int, Wish], looked: Mapping[int, int], context: Context) -> dict[int, Wish]:
+def _left(
+    unwanted: Mapping[int, CancelRequest], acknowledged: Mapping[int, int], context: Context
+) -> dict[int, CancelRequest]:
     """Return the cancellations whose keys are not executed, or that some open session has not acknowledged."""
     executed = context.executed.among(list(unwanted)) if unwanted else ()
     if not executed:
         return dict(unwanted)
-    up_to = min((looked.get(one, 0) for one, session in context.sessions.items() if session.open), default=0)
+    up_to = min((acknowledged.get(one, 0) for one, session in context.sessions.items() if session.open), default=0)
     return {key: wish for key, wish in unwanted.items() if key not in executed or wish.number > up_to}
 
 

@@ -116,7 +116,7 @@ def forget(nodes: Iterable[str]) -> list[Any]:
     return [OPCODE, FORGET, sorted(nodes)]
 
 
-def learnt_by(rows: Rows, node: str) -> dict[tuple[str, str], Label]:
+def reported_by(rows: Rows, node: str) -> dict[tuple[str, str], Label]:
     """Return the labels that a node has reported, by handler and kind."""
     return {(key.handler, key.kind): label for key, label in rows.items() if key.node == node}
 

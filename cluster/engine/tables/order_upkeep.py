@@ -22,7 +22,7 @@ class OrderUpkeep:
         self._changes: deque[tuple[float, int]] = deque()  # the table's number of changes at recent looks
         self._unseen: Iterator[tuple[int, KeyList]] = iter(())
 
-    def look(self, now: float) -> list[list[Any]]:
+    def poll(self, now: float) -> list[list[Any]]:
         """Return the commands to propose. Call this about once a second."""
         table, commands, overdue = self._table, [], 0
         self._changes.append((now, table.number))

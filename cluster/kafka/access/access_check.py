@@ -16,7 +16,7 @@ from typing import Any
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr-defined]
 
-from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
@@ -183,7 +183,7 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
                 code = error.args[0].code() if isinstance(error, KafkaException) else None
                 if code in (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
                     found[name] = set()
-                is_moving = is_moving or code in MOVES
+                is_moving = is_moving or code in STALE_METADATA
             else:
                 if allowed:  # old brokers report none
                     found[name] = set(allowed)

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 AGAIN_S = 0.1
 # The errors that are retriable because the client's or the broker's metadata is out of date.
-MOVES = frozenset(
+STALE_METADATA = frozenset(
     (
         KafkaError.NOT_COORDINATOR,
         KafkaError.COORDINATOR_NOT_AVAILABLE,
@@ -32,18 +32,18 @@ MOVES = frozenset(
 Answer = TypeVar("Answer")
 
 
-def ask_while_it_moves(ask: Callable[[float], Answer], timeout_s: float) -> Answer:
-    """Return `ask(seconds_left)`, retrying errors in `MOVES`. Raises `KafkaException` on other errors or a timeout."""
+def retry_on_stale_metadata(ask: Callable[[float], Answer], timeout_s: float) -> Answer:
+    """Return `ask(seconds_left)`, retrying errors in `STALE_METADATA`. Raises `KafkaException` on other errors or a timeout."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
             return ask(max(0.0, deadline - time.monotonic()))
         except KafkaException as error:
-            if error.args[0].code() not in MOVES or time.monotonic() + AGAIN_S > deadline:
+            if error.args[0].code() not in STALE_METADATA or time.monotonic() + AGAIN_S > deadline:
                 raise
             time.sleep(AGAIN_S)
 
 
-def stands_between(consumer: Consumer, part: TopicPartition, timeout_s: float) -> tuple[int, int]:
+def watermarks_of(consumer: Consumer, part: TopicPartition, timeout_s: float) -> tuple[int, int]:
     """Return the low and high watermarks of a partition. Raises `KafkaException`."""
-    return ask_while_it_moves(lambda left_s: consumer.get_watermark_offsets(part, timeout=left_s), timeout_s)
+    return retry_on_stale_metadata(lambda left_s: consumer.get_watermark_offsets(part, timeout=left_s), timeout_s)

@@ -317,7 +317,7 @@ class LogScanner:
         if error.code() in MISSING:
             self._scan.missing.set()
         else:
-            self._keeper_errors.hear(error)
+            self._keeper_errors.add(error)
 
     def _delete_finished(self) -> None:
         now = time.monotonic()

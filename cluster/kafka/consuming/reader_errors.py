@@ -11,11 +11,11 @@ from collections.abc import Iterable
 
 from confluent_kafka import KafkaError, Message
 
-from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 
 LOG_AGAIN_S = 60.0
 FORGOTTEN_S = 90.0  # a lasting error is repeated within half a minute
-TRANSIENT = MOVES - {KafkaError.UNKNOWN_TOPIC_OR_PART} | {
+TRANSIENT = STALE_METADATA - {KafkaError.UNKNOWN_TOPIC_OR_PART} | {
     KafkaError._PARTITION_EOF,
     KafkaError._ALL_BROKERS_DOWN,
     KafkaError._TRANSPORT,
@@ -63,12 +63,12 @@ class ReaderErrors:
             if (error := message.error()) is None:
                 good.append(message)
             else:
-                self.hear(error)
+                self.add(error)
         if good:
             self.clear()
         return good
 
-    def hear(self, error: KafkaError) -> None:
+    def add(self, error: KafkaError) -> None:
         """Note an error, unless it is transient."""
         if error.code() in TRANSIENT or error.retriable():
             return

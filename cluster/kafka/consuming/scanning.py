@@ -119,7 +119,7 @@ class Scan:
             self.missing.set()
             self._changed()
         else:
-            self._errors.hear(error)
+            self._errors.add(error)
 
     def _reopen(self, log: OwnedLog) -> None:
         self._owned.close(log, is_truncated=True)

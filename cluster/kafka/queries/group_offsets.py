@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from confluent_kafka import Consumer, TopicPartition
 
-from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 
 PartitionRef = tuple[str, int]
 
 
-def silent_client(access: KafkaAccess, group: str) -> Consumer:
+def offsets_client(access: KafkaAccess, group: str) -> Consumer:
     """Return a client for the offsets of a group. It subscribes to nothing."""
     own = {"group.id": group, "enable.auto.commit": False, "topic.metadata.refresh.interval.ms": -1, "log_level": 0}
     return Consumer(access.consumer(own))
 
 
-def committed_of(member: Consumer, asked: list[TopicPartition], timeout_s: float) -> list[TopicPartition]:
+def committed_offsets(member: Consumer, asked: list[TopicPartition], timeout_s: float) -> list[TopicPartition]:
     """Return the offsets in this client's group, negative where there is none. Raises `KafkaException`."""
-    return ask_while_it_moves(lambda left_s: member.committed(asked, timeout=left_s), timeout_s) if asked else []
+    return retry_on_stale_metadata(lambda left_s: member.committed(asked, timeout=left_s), timeout_s) if asked else []

@@ -15,9 +15,9 @@ from functools import partial
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, TopicPartition
 
-from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_of, silent_client
+from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_offsets, offsets_client
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 
@@ -35,7 +35,7 @@ class LagReader:
         self, kafka: KafkaAccess | str, group: str, topics: Sequence[str], monitor: SharedConsumer | None = None
     ) -> None:
         self._topics, self._monitor = topics, monitor
-        self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), group))
+        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), group))
         self._places: list[PartitionRef] = []
         self._places_until = 0.0
         self.committed: dict[PartitionRef, int] = {}  # this and the next two are as of the last `read`
@@ -54,7 +54,7 @@ class LagReader:
             with self._client.use(timeout_s) as client:
                 self._find_places(client, timeout_s)
                 # With commits read before ends, a task that moves between topics may count twice but is not missed.
-                parts = committed_of(client, [TopicPartition(*place) for place in self._places], timeout_s)
+                parts = committed_offsets(client, [TopicPartition(*place) for place in self._places], timeout_s)
                 committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
                 ends = offsets_at(client, self._places, OFFSET_END, timeout_s)
                 never = [place for place, end in ends.items() if place not in committed and end > 0]
@@ -88,7 +88,7 @@ class TopicEnds:
 
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
-        self._client = SharedConsumer(partial(silent_client, KafkaAccess.of(kafka), "unused"))
+        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), "unused"))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
         self._places: list[PartitionRef] = []
         self._places_until = 0.0
@@ -142,4 +142,4 @@ def offsets_at(
                 raise Unavailable(f"Kafka returned no offset for {part.topic}")
         return {(part.topic, part.partition): part.offset for part in parts}
 
-    return ask_while_it_moves(ask, timeout_s)
+    return retry_on_stale_metadata(ask, timeout_s)

@@ -13,7 +13,7 @@ from typing import Self
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, KafkaException, Message, TopicPartition
 from pyroaring import BitMap64
 
-from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.lag import offsets_at, partitions_in
 from quorate.cluster.kafka.queries.span_reader import holds_checkpoint, read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -114,7 +114,9 @@ class OpenRecords:
         consumer, timeout_s = self._consumer, self._timeout_s
         places = partitions_in(consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s)
         begins = offsets_at(consumer, places, OFFSET_BEGINNING, timeout_s)
-        commits = committed_of(consumer, [TopicPartition(*place) for place in places if place[0] in topics], timeout_s)
+        commits = committed_offsets(
+            consumer, [TopicPartition(*place) for place in places if place[0] in topics], timeout_s
+        )
         unknown = [(one.topic, one.partition) for one in commits if one.offset < 0 and one.topic in legacy]
         used = [
             place for place, end in offsets_at(consumer, unknown, OFFSET_END, timeout_s).items() if end > begins[place]
@@ -123,8 +125,8 @@ class OpenRecords:
         for place in used:
             asked.setdefault(place[0], []).append(place)
         for group, some in asked.items():
-            with closing(silent_client(self._access, group)) as client:
-                commits += committed_of(client, [TopicPartition(*place) for place in some], timeout_s)
+            with closing(offsets_client(self._access, group)) as client:
+                commits += committed_offsets(client, [TopicPartition(*place) for place in some], timeout_s)
         committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
         self._metadata = {(one.topic, one.partition): one.metadata or "" for one in commits}
         ends = offsets_at(consumer, places, OFFSET_END, timeout_s)

@@ -9,7 +9,7 @@ from itertools import groupby
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
-from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.kafka.access.kafka_retry import watermarks_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.log_record import is_checkpoint
@@ -108,7 +108,7 @@ def _whole_topics(
     try:
         found = consumer.list_topics(timeout=timeout_s).topics
         places = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
-        yield consumer, {place: Span(*stands_between(consumer, TopicPartition(*place), timeout_s)) for place in places}
+        yield consumer, {place: Span(*watermarks_of(consumer, TopicPartition(*place), timeout_s)) for place in places}
     except KafkaException as error:
         raise Unavailable(f"the topics cannot be read: {error.args[0].str()}") from error
     finally:

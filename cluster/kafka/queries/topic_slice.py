@@ -12,7 +12,7 @@ from typing import Self
 
 from confluent_kafka import KafkaException, TopicPartition
 
-from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.kafka.access.kafka_retry import watermarks_of
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
@@ -37,7 +37,7 @@ class TopicSlice:
         try:
             found = self._consumer.list_topics(topic, timeout=timeout_s).topics.get(topic)
             self.ends: dict[int, tuple[int, int]] = {
-                partition: stands_between(self._consumer, TopicPartition(topic, partition), timeout_s)
+                partition: watermarks_of(self._consumer, TopicPartition(topic, partition), timeout_s)
                 for partition in sorted(found.partitions if found is not None else ())
             }
         except KafkaException as error:
@@ -56,7 +56,7 @@ class TopicSlice:
     def total(self) -> int:
         return sum(end - low for low, end in self.ends.values())
 
-    def looked(self, cursor: str) -> int:
+    def count_before(self, cursor: str) -> int:
         """Return the number of records before `cursor`. An empty cursor means the end of the topic."""
         place = parse_place(cursor)
         if place is None:

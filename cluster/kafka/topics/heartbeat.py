@@ -19,7 +19,7 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.group_offsets import committed_of
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import owner_topic, tasks_topic
@@ -123,7 +123,7 @@ def _client(kafka: KafkaAccess | str, group: str) -> Consumer:
 def _read(client: Consumer, topics: list[str], timeout_s: float) -> tuple[int, list[str]]:
     """Return the offset of the first topic, and the entries of all."""
     client.poll(0)  # discards the connection errors that would otherwise pile up
-    found = committed_of(client, [TopicPartition(topic, PARTITION) for topic in topics], timeout_s)
+    found = committed_offsets(client, [TopicPartition(topic, PARTITION) for topic in topics], timeout_s)
     for part in found:
         if part.error is not None:
             raise KafkaException(part.error)

@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from quorate.cluster.kafka.access.access_check import SAY_AGAIN_S, connect
-from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.topics.topic_rules import is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -29,7 +29,7 @@ LEADERS_MAX_S = 4.0  # that timeout doubles up to this
 DELETED_S = 8.0
 DELETER_KEPT_S = DELETED_S + 2.0  # requests are asynchronous, so the client must outlive them
 AGAIN_S = 0.1
-TRANSIENT = (*MOVES, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
+TRANSIENT = (*STALE_METADATA, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
 SEGMENTS = 8
 SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka's minimum
 

@@ -16,7 +16,7 @@ from itertools import zip_longest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
-from quorate.cluster.kafka.access.kafka_retry import AGAIN_S, MOVES
+from quorate.cluster.kafka.access.kafka_retry import AGAIN_S, STALE_METADATA
 from quorate.cluster.kafka.topics.topic_rules import Settings, as_text, differing, in_steps, is_optional, is_required
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError
@@ -73,7 +73,11 @@ def read_settings(
             try:
                 entries = answer.result(timeout_s)
             except (KafkaException, TimeoutError) as error:
-                if isinstance(error, KafkaException) and error.args[0].code() in MOVES and time.monotonic() < deadline:
+                if (
+                    isinstance(error, KafkaException)
+                    and error.args[0].code() in STALE_METADATA
+                    and time.monotonic() < deadline
+                ):
                     left.append(resource.name)
                 else:
                     failed[resource.name] = Failure.of(error)

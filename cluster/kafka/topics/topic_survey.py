@@ -39,10 +39,10 @@ class TopicState:
     @property
     def is_good(self) -> bool:
         """Whether the topic lacks nothing, or only optional settings."""
-        return is_optional(self.to_set) and not (self.is_missing or self.has_few or self.unknown)
+        return is_optional(self.to_set) and not (self.is_missing or self.lacks_partitions or self.unknown)
 
     @property
-    def has_few(self) -> bool:
+    def lacks_partitions(self) -> bool:
         return self.partitions < self.to_have
 
 
@@ -97,7 +97,7 @@ def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str
             lines.append(_how_to_create(kafka, one))
         steps = [step for step in in_steps(one.to_set) if is_optional(step) or not one.is_missing]
         lines += [how_to_set(kafka, one.topic, step) for step in steps]
-        if one.has_few:
+        if one.lacks_partitions:
             lines.append(how_to_add(kafka, one.topic, one.to_have))
     return lines
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
-from quorate.cluster.kafka.access.kafka_retry import MOVES
+from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, keys_together, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
@@ -258,7 +258,7 @@ class TaskProducer:
             error = errors.get(held.topic)
             if held.topic in self._partitions:
                 self.send(held.topic, held.records, held.on_answers)
-            elif now >= held.deadline or (error is not None and error.code() not in MOVES):
+            elif now >= held.deadline or (error is not None and error.code() not in STALE_METADATA):
                 held.fail((KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error).str())
             else:
                 self._hold(held)
@@ -300,7 +300,7 @@ def _reason(error: object) -> str:
     return str(error)
 
 
-def read_place(message: Message) -> tuple[str, int, int]:
+def record_position(message: Message) -> tuple[str, int, int]:
     """Return the topic, partition and offset of a record. The library's types allow None, which only errors have."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     if topic is None or partition is None or offset is None:

@@ -11,8 +11,8 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 
-from quorate.cluster.engine.tables.label_news import worth_telling
-from quorate.cluster.engine.tables.labels import LabelsTable, Rows, forget, learn, learnt_by, routing_labels
+from quorate.cluster.engine.tables.label_changes import labels_to_replicate
+from quorate.cluster.engine.tables.labels import LabelsTable, Rows, forget, learn, reported_by, routing_labels
 from quorate.cluster.values.log.topics import lane_of
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
@@ -95,7 +95,7 @@ class ClusterLabels:
 
     def _tell(self) -> bool:
         """Propose new labels and, on the leader, remove those of former members. Return False if that failed."""
-        news = worth_telling(self._executor.labels(), learnt_by(self.table.rows, self._node))
+        news = labels_to_replicate(self._executor.labels(), reported_by(self.table.rows, self._node))
         commands = [learn(self._node, news)] if news else []
         gone = {key.node for key in self.table.rows} - set(self._keys.nodes()) - {self._node}
         if gone and self._keys.statistics().is_leader:

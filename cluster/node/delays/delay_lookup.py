@@ -20,7 +20,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.engine.delay.key_index import KeyIndex
 from quorate.cluster.engine.life.retry_record import last_error, last_traceback
-from quorate.cluster.kafka.queries.group_offsets import committed_of
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -165,7 +165,7 @@ class DelayLookup:
             self._ends = TopicEnds(self._kafka, self._topics)
         places = self._ends.read(_left_s(deadline))
         parts = [TopicPartition(*place) for place, end in places.items() if end > 0]
-        committed = committed_of(consumer, parts, _left_s(deadline)) if parts else []
+        committed = committed_offsets(consumer, parts, _left_s(deadline)) if parts else []
         ends = self._ends.read(_left_s(deadline))
         unread = {
             (part.topic, part.partition): self._index.unread(

@@ -19,14 +19,13 @@ from typing import Protocol
 from confluent_kafka import Message
 
 from quorate.cluster.engine.delay.clock_watch import ClockWatch
-from quorate.cluster.engine.delay.delay_flow import (
-    DelayFlow,
+from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
+from quorate.cluster.engine.delay.delay_instructions import (
     Instruction,
     Move,
     MovingRecord,
     Pause,
     Resume,
-    Routes,
     RunHere,
     TierPartition,
     TierRecord,
@@ -34,9 +33,9 @@ from quorate.cluster.engine.delay.delay_flow import (
 from quorate.cluster.engine.delay.due_runs import DueRuns
 from quorate.cluster.engine.life.retry_record import to_be_claimed
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.consuming.log_watch import LogWatch
+from quorate.cluster.kafka.consuming.truncation import TruncationDetector
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
-from quorate.cluster.kafka.writing.producer import TaskProducer, read_place
+from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.delays.delay_lookup import is_confirmed
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
@@ -116,10 +115,10 @@ class Delayer:
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
         self._flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
-        self._runs, self._logs = DueRuns(), LogWatch()
+        self._runs, self._logs = DueRuns(), TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
         self._moves: ReliableStore[Move] = ReliableStore(
-            producer, lambda: None, lambda move, index: self._flow.is_wanted(move.steps[index])
+            producer, lambda: None, lambda move, index: self._flow.is_wanted(move.records[index])
         )
         self._returns: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
         self._wanted: Mapping[int, Grant] = {}
@@ -226,7 +225,7 @@ class Delayer:
             self._returns.popleft()()
         now = time.monotonic()
         for move, indexes in self._moves.stored(now):
-            self._flow.kept([move.steps[index] for index in indexes])
+            self._flow.moves_acked([move.records[index] for index in indexes])
         self._moves.send_again(now)
         if self._leaving or now >= self._next_look:
             self._next_look = now + LOOK_EVERY_S
@@ -245,15 +244,15 @@ class Delayer:
     def _take(self, messages: Sequence[Message]) -> None:
         groups: dict[PartitionId, list[TierRecord]] = {}
         for message in messages:
-            topic, number, offset = read_place(message)
+            topic, number, offset = record_position(message)
             if (partition := (topic, number)) not in self._spots:
                 continue
-            if self._logs.is_shorter(partition, offset, message.leader_epoch()):
+            if self._logs.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
                 former = self._spots[partition]
                 self._carry_out(self._flow.read(former, groups.pop(partition, []), self._now_ms()))
                 self._to_delete.pop(partition, None)
-                self._flow.cut(former, self._new_spot(partition), self._now_ms())
+                self._flow.truncated(former, self._new_spot(partition), self._now_ms())
             record = TierRecord(offset, message.timestamp()[1], message.key(), message.value())
             groups.setdefault(partition, []).append(record)
         for partition, records in groups.items():
@@ -262,21 +261,21 @@ class Delayer:
     def _carry_out(self, instructions: Sequence[Instruction]) -> None:
         for instruction in instructions:
             match instruction:
-                case Move(topic=topic, steps=steps):
+                case Move(topic=topic, records=steps):
                     self._moves.store(instruction, topic, [(step.key, step.value) for step in steps])
                 case RunHere():
                     self._offer(instruction)
-                case Pause(spot=spot):
+                case Pause(tier_partition=spot):
                     self._consumer.pause(spot[:2])
-                case Resume(spot=spot, offset=offset):
+                case Resume(tier_partition=spot, offset=offset):
                     self._consumer.resume(spot[:2], offset)
 
     def _offer(self, run: RunHere) -> None:
         now = time.monotonic()
         self._hurried_until = now + POLL_S
         by_spot: dict[TierPartition, list[MovingRecord]] = {}
-        for step in sorted(run.steps):  # they fire in the order of their due times, but offsets must ascend
-            by_spot.setdefault(step.spot, []).append(step)
+        for step in sorted(run.records):  # they fire in the order of their due times, but offsets must ascend
+            by_spot.setdefault(step.tier_partition, []).append(step)
         for steps in by_spot.values():
             place = self._runs.begin(run.queue, steps, now)
             _, offsets, keys, values = zip(*steps, strict=True)

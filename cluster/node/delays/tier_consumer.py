@@ -15,7 +15,7 @@ from confluent_kafka import KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
-from quorate.cluster.kafka.consuming.resumed_places import ResumedPlaces
+from quorate.cluster.kafka.consuming.resume_check import ResumeCheck
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_group, delay_topics
@@ -28,7 +28,7 @@ ANSWERED_WITHIN_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
 PROPERTIES = {
-    "auto.offset.reset": "earliest",  # `LogWatch` detects a truncated log
+    "auto.offset.reset": "earliest",  # `TruncationDetector` detects a truncated log
     # Partitions are paused often, which discards what was read ahead.
     "queued.min.messages": 10_000,
     "queued.max.messages.kbytes": 1_024,
@@ -47,7 +47,7 @@ class TierConsumer:
         own = {"client.id": name, "on_commit": self._on_commit}
         self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | own)
         self._topics = list(delay_topics(prefix))
-        self._resumed, self.errors = ResumedPlaces(self._consumer), ReaderErrors("delay")
+        self._resumed, self.errors = ResumeCheck(self._consumer), ReaderErrors("delay")
         self.counts: dict[str, int] = {}
         self._assigned: set[PartitionId] = set()
         self._offsets: dict[PartitionId, TopicPartition] = {}
@@ -82,7 +82,7 @@ class TierConsumer:
         self._assigned.difference_update(partitions)
         self._unconfirmed.difference_update(partitions)
         self._offsets = {each: offset for each, offset in self._offsets.items() if each in self._assigned}
-        self._resumed.gone(parts)
+        self._resumed.revoked(parts)
         self._consumer.resume(parts)  # otherwise they would still be paused when they are assigned again
         self._consumer.incremental_unassign(parts)
 
@@ -102,7 +102,7 @@ class TierConsumer:
 
     def records(self, first: Message) -> Sequence[Message]:
         """Return the records among `first` and the messages that have been fetched after it."""
-        return self._resumed.whole(self.errors.records([first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]))
+        return self._resumed.validated(self.errors.records([first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]))
 
     def store(self, partition: PartitionId, offset: int, leader_epoch: int) -> None:
         """Set the offset that `commit` sends for an assigned partition."""

@@ -17,7 +17,7 @@ from quorate.cluster.engine.cancels.cancelled_tasks import CancelledTasks, Cance
 from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.task_life import TaskLife
-from quorate.cluster.engine.tables.cancels import CancelsState, CancelsTable, Wish, looked
+from quorate.cluster.engine.tables.cancels import CancelRequest, CancelsState, CancelsTable, acknowledge
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorStopped, Outcome, Status, Task
 
@@ -50,7 +50,7 @@ class CancelReporter:
         self._state = CancelsState()
         table.on_change = wake
 
-    def unwanted(self) -> Mapping[int, Wish]:
+    def unwanted(self) -> Mapping[int, CancelRequest]:
         """Return the keys that are being cancelled, from this turn's snapshot."""
         return self._state.unwanted
 
@@ -83,7 +83,7 @@ class CancelReporter:
     def turn(self, now: float) -> None:
         if not self._state.number:
             return
-        orders = self._cancelled.look(self._state, self._in_hand, now)
+        orders = self._cancelled.update(self._state, self._in_hand, now)
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
             if orders.interrupt:
                 self._executor.return_or_interrupt(orders.interrupt, kill_after_s=None)
@@ -123,8 +123,8 @@ class CancelReporter:
         if session != self._reported[0]:
             self._cancelled.renewed()
         report = self._cancelled.report()
-        if report.begun or (session, report.number) > self._reported:
-            command = looked(session, report.number, report.begun)
+        if report.started or (session, report.number) > self._reported:
+            command = acknowledge(session, report.number, report.started)
             call = self._keys.command_future(command, timeout_s=TELL_S)
             self._call = session, report, call
             call.add_done_callback(lambda _: self._wake())

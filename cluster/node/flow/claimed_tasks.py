@@ -15,32 +15,32 @@ from itertools import repeat
 from typing import assert_never
 
 from quorate.cluster.engine.life.batches import distinct
-from quorate.cluster.engine.life.claimed_task import Ended, Record
+from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.engine.life.events import (
     CheckAnswered,
-    Claimed,
+    ClaimAnswered,
     DoubtAnswered,
-    Endings,
     Event,
-    Executed,
-    Kept,
-    Lease,
+    LeaseChanged,
+    MarkAnswered,
+    RunsEnded,
+    RunsSucceeded,
     SessionOpened,
-    Succeeded,
     Tick,
+    WriteAcked,
 )
-from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, ended_as, retry_record
+from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, describe_end, retry_record
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import (
     Check,
     Claim,
     Complete,
     Doubt,
-    Execute,
-    ExecuteUnclaimed,
     Fail,
     GiveBack,
     Instruction,
+    MarkClaimed,
+    MarkUnclaimed,
     Release,
     Run,
     Stop,
@@ -49,7 +49,7 @@ from quorate.cluster.engine.life.instructions import (
     StoreRetry,
 )
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
-from quorate.cluster.engine.life.retry_record import Retrying
+from quorate.cluster.engine.life.retry_record import RetryPlanner
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
@@ -77,7 +77,7 @@ class ClaimedTasks:
         keys: KeyService,
         executor: Executor,
         life: TaskLife,
-        retrying: Retrying,
+        retrying: RetryPlanner,
         store: ReliableStore[ToStore],
         notes: RunNotes,
         settled: list[Complete | GiveBack],
@@ -106,7 +106,7 @@ class ClaimedTasks:
         """Process the outcomes of runs and checks of the keys in `TaskLife`."""
         plain: list[int] = []
         with_results: list[Outcome] = []
-        endings: list[Ended] = []
+        endings: list[RunEnd] = []
         for outcome in outcomes:
             if outcome.checked is not None:
                 self.counters["checked"] += 1
@@ -131,18 +131,18 @@ class ClaimedTasks:
         for key in self._notes.chosen(list(run_s)):
             self._note(key, RunState.DONE, run_s=run_s[key])
         if plain:
-            self.hear(Succeeded(keys=plain), now)
+            self.hear(RunsSucceeded(keys=plain), now)
         if with_results:
             keys = [outcome.key for outcome in with_results]
-            self.hear(Succeeded(keys=keys, results=[outcome.result or b"" for outcome in with_results]), now)
+            self.hear(RunsSucceeded(keys=keys, results=[outcome.result or b"" for outcome in with_results]), now)
         if endings:
-            self.hear(Endings(endings=endings), now)
+            self.hear(RunsEnded(endings=endings), now)
 
     def turn(self, now: float) -> None:
         """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls."""
         for what, places in self.store.stored(now):
             self.hear(
-                Kept(keys=[what.keys[at] for at in places] if isinstance(what, StoreResults) else [what.key]), now
+                WriteAcked(keys=[what.keys[at] for at in places] if isinstance(what, StoreResults) else [what.key]), now
             )
         self.store.send_again(now)
         for event in self._asking.events(now):
@@ -179,15 +179,15 @@ class ClaimedTasks:
         is_held = until - LEASE_ENDS_S > now
         if is_held != self._is_held:
             self._is_held = is_held
-            self.hear(Lease(is_held=is_held), now)
+            self.hear(LeaseChanged(is_held=is_held), now)
 
-    def _ending(self, outcome: Outcome, record: Record) -> Ended:
+    def _ending(self, outcome: Outcome, record: Record) -> RunEnd:
         key, ending = outcome.key, ENDINGS[outcome.status]
         if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
             ending = Ending.FAILED  # only some of the workers have the handler
         if ending in (Ending.FAILED, Ending.DIED):
             self._notes.failed(key, outcome.wall_s)
-        return ended_as(ending, outcome, record, self._retrying)
+        return describe_end(ending, outcome, record, self._retrying)
 
     def _note(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
         """Note a run for the history. A run without a claim counts as the first attempt."""
@@ -208,14 +208,14 @@ class ClaimedTasks:
     def _count(self, event: Event) -> None:
         counters = self.counters
         match event:
-            case Claimed():
+            case ClaimAnswered():
                 self._unreserve(event.keys)
                 answers = distinct(event.answers)
                 for number, count in Counter(map(id, event.answers)).items():
                     kind = answers[number].kind
                     counters["claimed"] += count * (kind in TAKEN)
                     counters["recovered"] += count * (kind is ClaimKind.RECOVER)
-            case Executed():
+            case MarkAnswered():
                 overtaken = event.answers.count(ExecuteAnswer.OVERTAKEN)
                 counters["overtaken"] += overtaken
                 counters[event.outcome] += len(event.keys) - overtaken
@@ -243,7 +243,7 @@ class ClaimedTasks:
             case Doubt(key=key, why=why):
                 self._note(key, RunState.IN_DOUBT, error=why)
                 self._asking.add(instruction)
-            case Release() | Fail() | Execute() | ExecuteUnclaimed():
+            case Release() | Fail() | MarkClaimed() | MarkUnclaimed():
                 self._asking.add(instruction)
             case Run(tasks=tasks):
                 self.runs += tasks

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from quorate.cluster.engine.life.events import Executed
+from quorate.cluster.engine.life.events import MarkAnswered
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import (
     Complete,
@@ -24,7 +24,7 @@ from quorate.cluster.engine.life.fast_path_events import (
     StoreDead,
     StoreResults,
 )
-from quorate.cluster.engine.life.instructions import ExecuteUnclaimed
+from quorate.cluster.engine.life.instructions import MarkUnclaimed
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
 from quorate.cluster.engine.life.retry_record import with_tenant
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
@@ -90,7 +90,7 @@ class FastPathTasks:
             self._stored(what, places)
         self.store.send_again(now)
         for event in self._calls.events(now):
-            assert isinstance(event, Executed), "nothing else is asked here"
+            assert isinstance(event, MarkAnswered), "nothing else is asked here"
             keys = event.keys
             if ExecuteAnswer.OVERTAKEN in event.answers:
                 pairs = list(zip(event.keys, event.answers, strict=True))
@@ -110,7 +110,7 @@ class FastPathTasks:
             case Run():
                 self.runs += instruction.tasks
             case Mark():
-                self._calls.add(ExecuteUnclaimed(keys=instruction.keys, outcome=instruction.outcome))
+                self._calls.add(MarkUnclaimed(keys=instruction.keys, outcome=instruction.outcome))
             case Complete() | GiveBack():
                 self._settled.append(instruction)
             case StoreResults(keys=keys, results=results):

@@ -27,7 +27,7 @@ from quorate.cluster.engine.dispatch.instructions import (
     Vanished,
 )
 from quorate.cluster.engine.dispatch.task_queues import TaskQueues
-from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
+from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits, TenantShares
 from quorate.cluster.engine.life.fast_path_events import Complete, GiveBack
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -135,7 +135,7 @@ class FlowThread:
         """Start no more of the due tasks from this place, and claim those that are running."""
         self._inbox.put(place)
 
-    def allot_tenants(self, allot: Callable[[TenantLimits], Allotted]) -> Allotted:
+    def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
         """Call `allot` between two turns of the flow thread."""
         with self._turning:
             allotted = allot(self._queues.tenants)
@@ -214,7 +214,7 @@ class FlowThread:
             case RecordPlace():
                 tasks.revoke(item.origin, now)
             case _:
-                self._carry_out(queues.hear(item, now, wall_ms, is_connected=self._is_connected), now)
+                self._carry_out(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
 
     def _charge_tenants(self, run_times: Iterable[tuple[int, float]]) -> None:
         if not self._has_tenants:

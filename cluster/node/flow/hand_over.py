@@ -12,7 +12,7 @@ from quorate.cluster.engine.life import events as claims
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.failed_runs import ENDINGS
 from quorate.cluster.engine.life.fast_path import Entry
-from quorate.cluster.engine.life.fast_path_events import Done, Ending, Ran
+from quorate.cluster.engine.life.fast_path_events import Done, Ending, RunAborted
 from quorate.cluster.engine.life.record_sorter import task_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
@@ -40,7 +40,7 @@ class HandOver:
         self._tasks, self._claimed = tasks, claimed
         self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
 
-    def arrived(self, event: claims.Arrived, now: float) -> None:
+    def arrived(self, event: claims.RecordsArrived, now: float) -> None:
         """Pass records to `TaskLife`. A key in `FastPath` is adopted if it is running, and else stays there."""
         records = event.records
         if len(self._tasks.flow):
@@ -48,26 +48,26 @@ class HandOver:
             for record in event.records:
                 key = record.task.key
                 if self._tasks.flow.is_becoming_final(key):
-                    self._tasks.flow.add_double(key, (record.place, record.offset, record.value))
+                    self._tasks.flow.add_duplicate(key, (record.place, record.offset, record.value))
                     continue
                 if self._tasks.flow.is_running(key):
                     self.adopt([key], now)
                 records.append(record)
         if records:
-            self._claimed.hear(claims.Arrived(records=records), now)
+            self._claimed.hear(claims.RecordsArrived(records=records), now)
 
     def adopt(self, keys: Sequence[int], now: float, *, is_revoked: bool = False) -> None:
         """Move running tasks, and any duplicate records of their keys, from `FastPath` to `TaskLife`."""
         first: list[Record] = []
         doubles: list[Record] = []
         for key in keys:
-            entry, *others = (self._record(key, entry) for entry in self._tasks.flow.give_up(key))
+            entry, *others = (self._record(key, entry) for entry in self._tasks.flow.remove_running(key))
             first.append(entry)
             doubles += others
         if first:
-            self._claimed.hear(claims.Adopted(records=first, is_revoked=is_revoked), now)
+            self._claimed.hear(claims.RunsAdopted(records=first, is_revoked=is_revoked), now)
         if doubles:
-            self._claimed.hear(claims.Arrived(records=doubles), now)
+            self._claimed.hear(claims.RecordsArrived(records=doubles), now)
 
     def _record(self, key: int, entry: Entry) -> Record:
         place, offset, value = entry
@@ -135,5 +135,5 @@ class HandOver:
             ending is Ending.MISSING and place.queue.handler in self._handlers
         ):
             return True
-        self._tasks.hear(Ran(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending))
+        self._tasks.hear(RunAborted(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending))
         return False

@@ -17,7 +17,7 @@ from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Complete, Event, GiveBack
 from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import Retrying
+from quorate.cluster.engine.life.retry_record import RetryPlanner
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -53,7 +53,7 @@ class TasksInFlight:
         self.settled: list[Complete | GiveBack] = []
         self.is_running = True
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
-        retrying = Retrying(
+        retrying = RetryPlanner(
             settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
         )
         self._cancels = CancelReporter(context.cancels, keys, executor, self._fast_path, self.life, wake=wake)
@@ -118,11 +118,11 @@ class TasksInFlight:
     def follow_cancellations(self, now: float) -> None:
         """Call this first in each turn, so that no task starts after the node has acknowledged its cancellation."""
         if self._cancels.has_news():
-            self._claimed.hear(claims.Unwanted(keys=self._cancels.unwanted()), now)
+            self._claimed.hear(claims.CancelsChanged(keys=self._cancels.unwanted()), now)
 
-    def deliver(self, events: Iterable[Event | claims.Arrived], now: float) -> None:
+    def deliver(self, events: Iterable[Event | claims.RecordsArrived], now: float) -> None:
         for event in events:
-            if isinstance(event, claims.Arrived):
+            if isinstance(event, claims.RecordsArrived):
                 self._report_fast_path(now)
                 self.hand_over.arrived(event, now)
             else:

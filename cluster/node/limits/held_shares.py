@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from quorate.cluster.engine.load.fair_shares import Asked
+from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Share, ShareRow
 
 TELL_S = 2.0
@@ -76,7 +76,7 @@ class HeldShares:
     def others(self, subject: str) -> Mapping[int, Share]:
         return {one: share for one, share in self._keys.shares(subject).items() if one != self.session}
 
-    def ask(self, totals: Mapping[str, int], asked: Mapping[str, Asked]) -> bool:
+    def ask(self, totals: Mapping[str, int], asked: Mapping[str, ShareRequest]) -> bool:
         """Request the shares that differ from the ledger's, and return whether there were any."""
         rows = []
         for subject, one in asked.items():

@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 
-from quorate.cluster.engine.load.fair_shares import Asked, Used, ask
+from quorate.cluster.engine.load.fair_shares import LocalUsage, ShareRequest, plan_share
 from quorate.cluster.engine.tables.totals import RATE, RATE_UNITS, totals_of
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import HeldShares
@@ -66,14 +66,14 @@ class SharedTotals:
             return
         turn = int(time.time() / TURN_S)
         use = self._executor.use({_handler(subject) for subject in totals})
-        asked: dict[str, Asked] = {}
+        asked: dict[str, ShareRequest] = {}
         for subject, total in totals.items():
             queued, running = use[_handler(subject)]
             queued += sum(count for (handler, _), count in self._flow.waiting.items() if handler == _handler(subject))
-            used = Used(queued, running, self._in_force.get(subject, 0))
+            used = LocalUsage(queued, running, self._in_force.get(subject, 0))
             if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
-                used = Used(total if queued else 0)
-            asked[subject] = ask(total, held.session, held.mine(subject), held.others(subject), used, turn)
+                used = LocalUsage(total if queued else 0)
+            asked[subject] = plan_share(total, held.session, held.mine(subject), held.others(subject), used, turn)
         self._tell({subject: one.limit for subject, one in asked.items()})
         held.ask(totals, asked)
 

@@ -1,7 +1,7 @@
 """Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to (shell).
 
 The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
-more are requested. `Allotted.next_request` chooses the content of each request.
+more are requested. `TenantShares.next_request` chooses the content of each request.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from quorate.cluster.engine.dispatch.tenant_limits import Allotted, TenantLimits
+from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits, TenantShares
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.watched_thread import WatchedThread
@@ -51,7 +51,7 @@ class TenantLeases:
         state = held.session, held.mine, held.names(), held.others, turn, time.monotonic()
         return self._ask(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
-    def _ask(self, allotted: Allotted) -> bool:
+    def _ask(self, allotted: TenantShares) -> bool:
         held = self._held
         if not held.ask(allotted.totals, allotted.next_request(held.mine, held.others)):
             return False

@@ -1,4 +1,4 @@
-"""Keeps this node's partition readers in line with the partitions table (shell around `holdings.py`).
+"""Keeps this node's partition readers in line with the partitions table (shell around `node_grants.py`).
 
 The thread wakes on every change of the table and never blocks, so a handover takes two Raft commands plus the readers'
 own work. A grant is applied only after the local replica has applied the command that made it. The replica then also
@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from typing import Any, Protocol
 
 from quorate.cluster.engine.members.balance import NOBODY
-from quorate.cluster.engine.members.holdings import Holdings, NodeCondition
+from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.engine.tables.cluster_version import VersionTable
 from quorate.cluster.engine.tables.partitions import NUMBERS_MAX, PartitionsTable
 from quorate.cluster.node.members.owner_watch import OwnerWatch
@@ -70,7 +70,7 @@ class PartitionKeeper:
     ) -> None:
         self._node, self._keys, self._table, self._version = node, keys, table, version
         self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
-        self._holdings = Holdings()
+        self._holdings = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
         self._settled_session = NOBODY

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, silent, verdict
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
 from quorate.cluster.engine.tables.cancels import CancelsTable, unwanted
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.outcomes.history import TaskHistory
@@ -40,13 +40,13 @@ class Cancels:
         silent_sessions = []
         if any(one.outcome in (None, Outcome.CANCELLED) for one in at_first):
             silent_sessions = self._await_others(number, min(LOOK_MAX_S, timeout_s * 0.7))
-        whose, begun = SessionNames(self._keys, self._name), self._table.state.begun
+        whose, begun = SessionNames(self._keys, self._name), self._table.state.started
         looked_at = self._known(keys)
         if not silent_sessions:
             self._mark([one.key for one in looked_at if may_be_marked(one, begun, whose)], deadline)
         silent_nodes = {whose(session)[0] for session in silent_sessions}
         return [
-            verdict(one, begun, whose, silent_nodes=silent_nodes, attempt=max(before.attempt, then.attempt))
+            decide_answer(one, begun, whose, silent_nodes=silent_nodes, attempt=max(before.attempt, then.attempt))
             for before, then, one in zip(at_first, looked_at, self._known(keys), strict=True)
         ]
 
@@ -82,10 +82,10 @@ class Cancels:
             ) from error
         self._history.cancelled(keys)
 
-    def _known(self, keys: Sequence[int]) -> list[Known]:
+    def _known(self, keys: Sequence[int]) -> list[LedgerFacts]:
         claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed
         high_water = self._keys.high_water()
         return [
-            Known(key=key, outcome=self._keys.outcome(key), claim=claim, high_water=high_water)
+            LedgerFacts(key=key, outcome=self._keys.outcome(key), claim=claim, high_water=high_water)
             for key, claim in zip(keys, claims, strict=True)
         ]

@@ -138,14 +138,14 @@ class DeadTasks:
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SLICE_S, timeout_s))) as topic:
             goes_on = ""
             for record in topic.records(cursor, where):
-                search.look(record)
+                search.scan(record)
                 if len(search.found) > counted:
                     counted, size_bytes = len(search.found), size_bytes + len(record.value)
                 if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
                     goes_on = f"{record.partition}:{record.offset + 1}"
                     break
             return _Slice(
-                found=list(search.found.values()), cursor=goes_on, looked=topic.looked(goes_on), total=topic.total
+                found=list(search.found.values()), cursor=goes_on, looked=topic.count_before(goes_on), total=topic.total
             )
 
     def _await_marks(self, timeout_s: float) -> None:

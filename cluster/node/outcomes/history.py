@@ -73,7 +73,7 @@ class TaskHistory:
             low, end = topic.ends.get(PARTITION, (0, 0))
             at, goes_on = end if below is None else min(below, end), False
             for record in topic.newest_first(PARTITION, below):
-                search.look(record, rows if record.offset == offset else None)
+                search.scan(record, rows if record.offset == offset else None)
                 at = record.offset
                 if search.is_over or search.is_full or time.monotonic() >= until:
                     goes_on = not search.is_over and search.cursor != f"{low}:0"

@@ -14,12 +14,12 @@ import time
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import NamedTuple, TypeVar
 
-from quorate.cluster.engine.outcomes.result_index import Found, Newest, ResultIndex, Span, slack_s
+from quorate.cluster.engine.outcomes.result_index import BoundedCache, Found, ResultIndex, Span, slack_s
 from quorate.cluster.engine.outcomes.settled_dead import SettledDead
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import keep_for
-from quorate.cluster.kafka.writing.producer import TaskProducer, read_place, whole_topics_consumer
+from quorate.cluster.kafka.writing.producer import TaskProducer, record_position, whole_topics_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
@@ -80,7 +80,7 @@ class ResultReader:
         self._fetching = threading.Lock()
         self._read: dict[tuple[str, int], int] = {}  # (topic, partition) -> the next offset to index
         self._view = ResultIndex(ttl_s)
-        self._errors: Newest[_Death] = Newest(
+        self._errors: BoundedCache[_Death] = BoundedCache(
             lambda item: len(item.reason), items_max=ERRORS_MAX, bytes_max=ERRORS_BYTES_MAX
         )
         self._settled = SettledDead()
@@ -197,7 +197,7 @@ class ResultReader:
                 with self._news:
                     for message in messages:
                         if message.error() is None:
-                            topic, partition, offset = read_place(message)
+                            topic, partition, offset = record_position(message)
                             at_ms, raw_key, value = message.timestamp()[1], message.key(), message.value()
                             if topic == self._dead_topic:
                                 self._hear_dead((partition, offset), raw_key or b"", value or b"")

@@ -39,7 +39,7 @@ class NodeRuns:
         """Sample the totals if that is due. One thread calls this about once a second."""
         now_ms = int(time.time() * 1000)
         if self._history.is_due(now_ms):
-            self._history.look(RunTotals.of(self._executor.runs().values()), now_ms)
+            self._history.update(RunTotals.of(self._executor.runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
         """Return the totals, and the periods that started after `after_ms`."""

@@ -201,6 +201,6 @@ class _Asked:
         for age_s, status in self._keys.peer_status().values():
             if age_s < NEWS_OLD_S:
                 news = decode_news(status)
-                found |= dict.fromkeys(news.in_hand, (news.name, None))
+                found |= dict.fromkeys(news.in_flight, (news.name, None))
                 found |= {key: (news.name, progress) for key, progress in news.progress.items()}
         return found

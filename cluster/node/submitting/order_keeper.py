@@ -20,5 +20,5 @@ class OrderKeeper:
             return
         if raft.term != self._term:
             self._term, self._upkeep = raft.term, OrderUpkeep(self._table, self._keys.executed)
-        for command in self._upkeep.look(time.monotonic()):
+        for command in self._upkeep.poll(time.monotonic()):
             self._keys.command_future(command)

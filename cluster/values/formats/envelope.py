@@ -108,10 +108,10 @@ def metadata_of(options: Mapping[str, Any]) -> bytes:
 
 
 def trace_of(options: Mapping[str, Any]) -> str:
-    return sound_trace(options.get(TRACE))
+    return valid_trace(options.get(TRACE))
 
 
-def sound_trace(trace: object) -> str:
+def valid_trace(trace: object) -> str:
     """Return `trace` if it is a valid `traceparent`, otherwise "". It ends up in headers, but must not fail a task."""
     return trace if isinstance(trace, str) and _TRACEPARENT.fullmatch(trace) else ""
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from quorate.cluster.client.json_tasks import parse_json, task_from_json
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.formats.envelope import sound_trace
+from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.web.lists import key_of
 
@@ -21,7 +21,7 @@ def submitted_task(body: bytes, idempotency_keys: Sequence[str] = (), traceparen
     record = parse_json(body, "the request body")
     key = _key(record.pop("key")) if isinstance(record, dict) and "key" in record else 0
     task = task_from_json(record, "the request body")
-    return replace(task, key=key, unique=_unique(task.unique, idempotency_keys), trace=sound_trace(traceparent))
+    return replace(task, key=key, unique=_unique(task.unique, idempotency_keys), trace=valid_trace(traceparent))
 
 
 def _key(value: object) -> int:

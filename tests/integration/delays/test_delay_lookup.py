@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.engine.delay.key_index import CHUNK_RECORDS
-from quorate.cluster.kafka.access.kafka_retry import stands_between
+from quorate.cluster.kafka.access.kafka_retry import watermarks_of
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, Due
@@ -56,7 +56,7 @@ class StoredDelays:
         member = Consumer({"bootstrap.servers": self.kafka, "group.id": delay_group(self.prefix)})
         parts = [TopicPartition(self.tier, number) for number in range(TIER_PARTITIONS)]
         for part in parts:
-            part.offset = stands_between(member, part, WITHIN_S)[1]
+            part.offset = watermarks_of(member, part, WITHIN_S)[1]
         member.commit(offsets=parts, asynchronous=False)
         member.close()
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.engine.load.fair_shares import Asked
+from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.consensus import KeyService
@@ -39,7 +39,7 @@ def test_held_shares_are_known_again_when_the_quorum_returns(tmp_path: Path) -> 
         held = HeldShares(leader)
         assert held.is_leased()
         too_long = "total:" + "x" * 10_000
-        held.ask({too_long: 5}, {too_long: Asked(limit=1, hold=1, wanted=1)})
+        held.ask({too_long: 5}, {too_long: ShareRequest(limit=1, hold=1, wanted=1)})
 
         # When the other member is stalled meanwhile
         follower.on_message = stand_still  # runs on its Raft thread

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.engine.load.fair_shares import Asked
+from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
 from quorate.consensus import KeyService, Share
@@ -22,10 +22,10 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         held = HeldShares(keys)
         assert held.is_leased()
         assert held.is_known()
-        held.ask({OLD: 1}, {OLD: Asked(limit=0, hold=1, wanted=1)})
+        held.ask({OLD: 1}, {OLD: ShareRequest(limit=0, hold=1, wanted=1)})
 
         keys.close_session(held.session)  # as if the node had been suspended since `is_leased`
-        held.ask({NEW: 1}, {NEW: Asked(limit=0, hold=1, wanted=1)})
+        held.ask({NEW: 1}, {NEW: ShareRequest(limit=0, hold=1, wanted=1)})
         assert keys.session != held.session
         assert list(keys.shares(NEW)) == [keys.session]
 
@@ -33,5 +33,5 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         assert held.is_leased()
         assert held.is_known()
         assert (held.mine(OLD), held.mine(NEW)) == (NOTHING, Share(1, 1))
-        held.ask({NEW: 1}, {NEW: Asked(limit=0, hold=0, wanted=0)})
+        held.ask({NEW: 1}, {NEW: ShareRequest(limit=0, hold=0, wanted=0)})
         assert not keys.shares(NEW)

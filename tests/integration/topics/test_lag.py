@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from pyroaring import BitMap64
 
-from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
@@ -35,8 +35,8 @@ def fill(kafka: str, topic: str, records: int) -> None:
 
 
 def commit(kafka: str, group: str, topic: str, offset: int, metadata: str = "") -> None:
-    with closing(silent_client(KafkaAccess.of(kafka), group)) as client:
-        committed_of(client, [TopicPartition(topic, 0)], 20.0)  # waits for the coordinator
+    with closing(offsets_client(KafkaAccess.of(kafka), group)) as client:
+        committed_offsets(client, [TopicPartition(topic, 0)], 20.0)  # waits for the coordinator
         client.commit(offsets=[TopicPartition(topic, 0, offset, metadata)], asynchronous=False)
 
 

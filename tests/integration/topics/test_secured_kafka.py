@@ -18,7 +18,7 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.access.access_check import connect, require_rights
-from quorate.cluster.kafka.queries.group_offsets import silent_client
+from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, repair_topics
@@ -104,7 +104,7 @@ def test_a_node_may_log_in_with_a_token(secured: SecuredKafka) -> None:
         reached = access(secured.token(url))
         ensure_topics(reached, ["token"])
         assert sum(TopicEnds(reached, ["token"]).read(WITHIN_S).values()) == 0
-        consumer = silent_client(reached, "token")
+        consumer = offsets_client(reached, "token")
         consumer.commit(offsets=[TopicPartition("token", 0, 4)], asynchronous=False)
         consumer.close()
         lag = LagReader(reached, "token", ["token"])

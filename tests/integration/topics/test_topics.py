@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.queries.group_offsets import silent_client
+from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
@@ -172,7 +172,7 @@ def test_what_a_group_has_committed_can_be_deleted_and_the_group_goes_on(kafka: 
     assert set(producer.produce_many([(topic, b"same key", b"x")] * 100, timeout_s=20)) == {None}
     ends = {place: end for place, end in TopicEnds(kafka, [topic]).read(10).items() if end}
     [(place, end)] = ends.items()
-    member = silent_client(KafkaAccess.of(kafka), topic)
+    member = offsets_client(KafkaAccess.of(kafka), topic)
     member.commit(offsets=[TopicPartition(*place, 40)], asynchronous=False)
     member.close()
     lag = LagReader(kafka, topic, [topic])

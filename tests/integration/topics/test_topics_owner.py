@@ -17,7 +17,7 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.queries.group_offsets import committed_of, silent_client
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
@@ -80,10 +80,10 @@ def test_each_running_node_counts_until_it_stops(kafka: str, topic_prefix: str) 
     ensure_topics(kafka, [topic, tasks_topic(topic_prefix)])
     assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
     first, second = (Heartbeat(kafka, topic_prefix, node, failures.append) for node in ("first", "second"))
-    with closing(silent_client(KafkaAccess.of(kafka), topic)) as client:
+    with closing(offsets_client(KafkaAccess.of(kafka), topic)) as client:
 
         def listed() -> int:
-            return len((committed_of(client, [TopicPartition(topic, 0)], WITHIN_S)[0].metadata or "").split())
+            return len((committed_offsets(client, [TopicPartition(topic, 0)], WITHIN_S)[0].metadata or "").split())
 
         try:
             first.start()

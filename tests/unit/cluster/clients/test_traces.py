@@ -18,7 +18,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 
 from quorate import AsyncClient, Client, Context, Refused, handler
-from quorate.cluster.engine.life.events import Arrived
+from quorate.cluster.engine.life.events import RecordsArrived
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Delivered, Run
 from quorate.cluster.rpc import wire
@@ -93,7 +93,7 @@ def test_a_claimed_task_has_it_too() -> None:
     events = world.events((7, pay), (8, record(trace=SOUND)))
     delivered, arrived = events
     assert isinstance(delivered, Delivered)
-    assert isinstance(arrived, Arrived)
+    assert isinstance(arrived, RecordsArrived)
     assert delivered.traces == {8: SOUND}
     assert [one.task.trace for one in arrived.records] == [SOUND]
 

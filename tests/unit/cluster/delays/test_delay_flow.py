@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.delay.delay_flow import DelayFlow, Move, Pause, Resume, Routes, TierPartition, TierRecord
-from quorate.cluster.kafka.consuming.log_watch import LogWatch
+from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
+from quorate.cluster.engine.delay.delay_instructions import Move, Pause, Resume, TierPartition, TierRecord
+from quorate.cluster.kafka.consuming.truncation import TruncationDetector
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
@@ -32,7 +33,7 @@ def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> No
     record = TierRecord(offset=0, placed_ms=NOW_MS - 15_000, key=encode_key(7), value=value)
     (buried,) = flow.read(spot, [record], NOW_MS)
     assert isinstance(buried, Move)
-    assert (buried.topic, [step.offset for step in buried.steps]) == ("dead", [0])
+    assert (buried.topic, [step.offset for step in buried.records]) == ("dead", [0])
     assert flow.tick(NOW_MS + 1_000) == []
 
 
@@ -56,16 +57,16 @@ def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
     flow.assigned(before, None, NOW_MS)
     flow.read(before, [record(offset, offset + 1) for offset in range(10)], NOW_MS)
     # When
-    flow.cut(before, after, NOW_MS)
+    flow.truncated(before, after, NOW_MS)
     flow.read(after, [record(offset, 100 + offset) for offset in range(5, 12)], NOW_MS)
     moves = [each for each in flow.tick(NOW_MS + 2000) if isinstance(each, Move)]
     # Then all fire, and only offsets of the log as it is now are committed
-    fired = [int.from_bytes(step.key, "big") for move in moves for step in move.steps]
+    fired = [int.from_bytes(step.key, "big") for move in moves for step in move.records]
     assert sorted(fired) == [*range(1, 11), *range(105, 112)]
     for move in moves:
-        flow.kept(move.steps)
+        flow.moves_acked(move.records)
     flow.tick(NOW_MS + 3000)
-    assert (flow.to_commit(), flow.spots()) == ([(after, 12)], [after])
+    assert (flow.to_commit(), flow.tier_partitions()) == ([(after, 12)], [after])
 
 
 def test_a_partition_is_resumed_again_until_its_record_comes() -> None:
@@ -83,23 +84,23 @@ def test_a_partition_is_resumed_again_until_its_record_comes() -> None:
     record = TierRecord(0, NOW_MS, encode_key(4), value)
     flow.assigned(spot, 15, NOW_MS)
     # Given
-    assert flow.read(spot, [record], NOW_MS) == [Pause(spot=spot)]
-    assert flow.tick(NOW_MS + 15_000) == [Resume(spot=spot, offset=0)]
+    assert flow.read(spot, [record], NOW_MS) == [Pause(tier_partition=spot)]
+    assert flow.tick(NOW_MS + 15_000) == [Resume(tier_partition=spot, offset=0)]
     # When nothing comes
     assert flow.tick(NOW_MS + 16_000) == []
-    assert flow.tick(NOW_MS + 17_000) == [Resume(spot=spot, offset=0)]
+    assert flow.tick(NOW_MS + 17_000) == [Resume(tier_partition=spot, offset=0)]
     # Then, when it came, it is not asked for again, and fires
     assert flow.read(spot, [record], NOW_MS + 17_100) == []
     (fired,) = flow.tick(NOW_MS + 20_000)
     assert isinstance(fired, Move)
-    assert [step.key for step in fired.steps] == [encode_key(4)]
+    assert [step.key for step in fired.records] == [encode_key(4)]
 
 
 def test_a_log_is_shorter_when_a_later_leader_gives_an_offset_again() -> None:
-    watch, place = LogWatch(), ("q.delay.near", 0)
+    watch, place = TruncationDetector(), ("q.delay.near", 0)
     read = [(offset, 3) for offset in range(10)] + [(4, 3), (5, 3), (10, 4), (11, 4), (7, 3), (9, 5), (10, 5), (11, 5)]
-    assert [at for at, one in enumerate(read) if watch.is_shorter(place, *one)] == [read.index((9, 5))]
-    assert not watch.is_shorter(place, 2, None)
+    assert [at for at, one in enumerate(read) if watch.is_truncated(place, *one)] == [read.index((9, 5))]
+    assert not watch.is_truncated(place, 2, None)
 
 
 def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires() -> None:
@@ -114,5 +115,5 @@ def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires()
     flow.read(spot, records, NOW_MS)
     [move] = flow.tick(NOW_MS + 100)
     assert isinstance(move, Move)
-    assert [step.offset for step in move.steps] == [1]
+    assert [step.offset for step in move.records] == [1]
     assert flow.to_commit() == [(spot, 1)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.delay.delay_flow import MovingRecord, TierPartition
+from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPartition
 from quorate.cluster.engine.delay.due_runs import GIVEN_UP_AFTER_S, SHARED_S, DueRuns
 from quorate.cluster.values.log.queues import QueueId
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 import pytest
 
 from quorate.cluster.engine.load.admission import Admission
-from quorate.cluster.engine.load.backlog_counts import STAND_IN_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
+from quorate.cluster.engine.load.backlog_counts import FALLBACK_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
 
 pytestmark = pytest.mark.unit
@@ -89,7 +89,7 @@ def test_tasks_neither_vanish_nor_count_twice_during_a_takeover() -> None:
 def test_old_counts_stand_in_only_for_a_limited_time() -> None:
     counter = new_counter()
     count(node(tasks("a", 40)), counter=counter)
-    seen = count(node(tasks("a", 1), partitions=[0]), counter=counter, now_ms=1 + STAND_IN_MS)
+    seen = count(node(tasks("a", 1), partitions=[0]), counter=counter, now_ms=1 + FALLBACK_MS)
     assert (seen.tasks, seen.complete_ms) == ({"a": 1}, 1)
 
 

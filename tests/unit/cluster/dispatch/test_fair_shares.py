@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.load.fair_shares import Used, ask, entitled
+from quorate.cluster.engine.load.fair_shares import LocalUsage, divide_fairly, plan_share
 from quorate.consensus import Share, ShareRow, operations
 from tests.ledger_driver import Driver
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.unit
 
 @given(st.integers(0, 50), st.dictionaries(st.integers(1, 99), st.integers(0, 20), max_size=6), st.integers(0, 9))
 def test_all_is_given_out_and_equally(total: int, wants: dict[int, int], turn: int) -> None:
-    parts = entitled(total, wants, turn)
+    parts = divide_fairly(total, wants, turn)
     assert sum(parts.values()) == min(total, sum(wants.values()))
     assert all(parts[one] <= wants[one] for one in wants)
     short = [parts[one] for one in wants if parts[one] < wants[one]]
@@ -34,8 +34,8 @@ class Node:
     def look(self, ledger: Driver, total: int, turn: int, rng: Random) -> None:
         shares = ledger.machine.shares.of("charge")
         others = {one: share for one, share in shares.items() if one != self.session}
-        used = Used(self.queued, self.running, self.limit)
-        asked = ask(total, self.session, self.mine, others, used, turn)
+        used = LocalUsage(self.queued, self.running, self.limit)
+        asked = plan_share(total, self.session, self.mine, others, used, turn)
         self.queued += rng.choice((0, 0, 3))
         self.work(rng)  # the executor hears of its limit a moment later
         self.limit = asked.limit
@@ -85,7 +85,7 @@ def test_each_of_three_busy_nodes_gets_its_part(total: int) -> None:
 
 def test_nothing_is_given_back_that_nobody_wants() -> None:
     mine, others = Share(5, 5), {2: Share(0, 0)}
-    assert ask(5, 1, mine, others, Used(0, 0, 5), 0) == (5, 5, 5)
+    assert plan_share(5, 1, mine, others, LocalUsage(0, 0, 5), 0) == (5, 5, 5)
     others = {2: Share(0, 3)}
-    assert ask(5, 1, mine, others, Used(0, 2, 5), 0) == (2, 5, 2)
-    assert ask(5, 1, mine, others, Used(0, 2, 2), 0) == (2, 2, 2)
+    assert plan_share(5, 1, mine, others, LocalUsage(0, 2, 5), 0) == (2, 5, 2)
+    assert plan_share(5, 1, mine, others, LocalUsage(0, 2, 2), 0) == (2, 2, 2)

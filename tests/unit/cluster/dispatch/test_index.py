@@ -58,8 +58,8 @@ class IndexAndTwin(RuleBasedStateMachine):
 
     @rule(queue=QUEUES, bytes_max=st.sampled_from([1, 300, 1 << 20]))
     def read_again(self, queue: QueueId, bytes_max: int) -> None:
-        for line in self.index.lines_of(queue):
-            if line.is_hungry:
+        for line in self.index.subqueues_of(queue):
+            if line.needs_bodies:
                 request = Reread(1, TOPIC, 0, *line.next_to_read(), bytes_max)
                 assert self.index.fill(line, Fetched(request, *self.log.read(*request[3:])), self.now) is None
 
@@ -87,7 +87,12 @@ class IndexAndTwin(RuleBasedStateMachine):
         partition = self.index.partitions[PARTITION.assignment]
         opened = Opened(PARTITION, partition.oldest, partition.position, partition._checkpoint(), True)
         self.index.close(PARTITION.assignment)
-        assert (self.index.cached_bytes, self.index.waiting, self.index.queues, self.index.hungry) == (0, {}, {}, {})
+        assert (self.index.cached_bytes, self.index.waiting, self.index.queues, self.index.to_prefetch) == (
+            0,
+            {},
+            {},
+            {},
+        )
         self.index.open(opened, self.now)
         self.waiting, self.taken = self.waiting | self.taken, {}
 
@@ -96,8 +101,8 @@ class IndexAndTwin(RuleBasedStateMachine):
         partition, unfinished = self.index.partitions[PARTITION.assignment], self.waiting | self.taken
         assert list(partition.open) == sorted(unfinished)
         assert partition.oldest == min(unfinished, default=len(self.log.records))
-        assert partition.lines.keys() == set(unfinished.values())
-        assert self.index.cached_bytes == sum(line.cached_bytes for line in self.index.lines())
+        assert partition.subqueues.keys() == set(unfinished.values())
+        assert self.index.cached_bytes == sum(line.cached_bytes for line in self.index.subqueues())
         for queue in (A, B):
             count = list(self.waiting.values()).count(queue)
             assert self.index.waiting_in(queue) == self.index.waiting[queue[:2]] == count

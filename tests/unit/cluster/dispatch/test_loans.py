@@ -136,8 +136,8 @@ def test_a_closed_partition_ignores_late_events() -> None:
     node = OneNode()
     node.submit(A)
     node.receive(Ask(1, A, 1))
-    node.queues.hear(Closed(PARTITION), *node.time)
-    assert not node.queues.hear(Leaving(PARTITION), *node.time)
+    node.queues.handle_log_event(Closed(PARTITION), *node.time)
+    assert not node.queues.handle_log_event(Leaving(PARTITION), *node.time)
     node.receive(Settle(1, [], [0]))
     assert not node.run(3) + node.dispatch(5)
 

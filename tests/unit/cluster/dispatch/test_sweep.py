@@ -56,7 +56,10 @@ def test_a_node_that_was_cut_off_during_a_read_discards_nothing_until_it_is_conn
     node.submit(A._replace(expires=True), expires_ms=1000)
     node.now = 2.0
     [request] = only(Reread, node.queues.turn(*node.time, is_connected=True))
-    assert node.queues.hear(Fetched(request, *node.log.read(*request[3:])), *node.time, is_connected=False) == []
+    assert (
+        node.queues.handle_log_event(Fetched(request, *node.log.read(*request[3:])), *node.time, is_connected=False)
+        == []
+    )
     assert discarded(node, 1) == [("expired", [0])]
 
 

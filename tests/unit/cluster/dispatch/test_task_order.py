@@ -57,7 +57,7 @@ class Ledger:
         self.executed.mark(gathered(keys), Outcome.DONE)
 
     def look(self, now: float) -> None:
-        for command in self.upkeep.look(now):
+        for command in self.upkeep.poll(now):
             self.apply(command)
 
 
@@ -110,7 +110,7 @@ def test_finished_orders_leave_the_table() -> None:
     for now in range(6):
         ledger.look(now)
     assert [(order, list(listed)) for order, listed in ledger.table.items()] == [(1, [1])]
-    assert ledger.upkeep.look(7) == []
+    assert ledger.upkeep.poll(7) == []
 
 
 def test_limits_refuse_new_keys_but_not_repeated_ones(monkeypatch: pytest.MonkeyPatch) -> None:

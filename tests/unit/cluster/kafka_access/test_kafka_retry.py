@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from quorate.cluster.kafka.access.kafka_retry import ask_while_it_moves
+from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 
 pytestmark = pytest.mark.unit
 
@@ -38,16 +38,16 @@ class Broker:
     ],
 )
 def test_who_is_moving_is_asked_again(code: int) -> None:
-    assert ask_while_it_moves(Broker(code, code).ask, 10.0) == "answer"
+    assert retry_on_stale_metadata(Broker(code, code).ask, 10.0) == "answer"
 
 
 def test_what_is_no_move_is_said_at_once() -> None:
     broker = Broker(KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.NOT_COORDINATOR)
     with pytest.raises(KafkaException):
-        ask_while_it_moves(broker.ask, 10.0)
+        retry_on_stale_metadata(broker.ask, 10.0)
     assert broker.codes == [KafkaError.NOT_COORDINATOR]
 
 
 def test_a_move_that_does_not_end_is_said_when_the_time_is_over() -> None:
     with pytest.raises(KafkaException):
-        ask_while_it_moves(Broker(*[KafkaError.NOT_LEADER_FOR_PARTITION] * 1000).ask, 0.25)
+        retry_on_stale_metadata(Broker(*[KafkaError.NOT_LEADER_FOR_PARTITION] * 1000).ask, 0.25)

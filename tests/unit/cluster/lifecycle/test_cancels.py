@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.cancels.cancel_answer import Known, may_be_marked, silent, verdict
-from quorate.cluster.engine.cancels.cancelled_tasks import HEED_S, CancelledTasks, CancelReport, Interrupts
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
+from quorate.cluster.engine.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks, CancelReport, Interrupts
 from quorate.cluster.engine.tables import cancels
-from quorate.cluster.engine.tables.cancels import CancelsState, CancelsTable, Wish, looked, unwanted
+from quorate.cluster.engine.tables.cancels import CancelRequest, CancelsState, CancelsTable, acknowledge, unwanted
 from quorate.cluster.values.task import CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
@@ -51,11 +51,11 @@ def ledger() -> Ledger:
 
 def test_a_key_is_unwanted_until_it_is_executed_and_all_open_sessions_have_heard_of_it(ledger: Ledger) -> None:
     assert ledger.do(unwanted([3, 4], is_forced=False)) == 1
-    assert ledger.state.unwanted == {3: Wish(1, False), 4: Wish(1, False)}
+    assert ledger.state.unwanted == {3: CancelRequest(1, False), 4: CancelRequest(1, False)}
     ledger.do([Opcode.EXECUTE, 1, "done", [3, 1]])
-    ledger.do(looked(1, 1, []))
+    ledger.do(acknowledge(1, 1, []))
     assert ledger.state.unwanted.keys() == {3, 4}, "session 2 may have it in hand"
-    ledger.do(looked(2, 1, []))
+    ledger.do(acknowledge(2, 1, []))
     assert ledger.state.unwanted.keys() == {4}
 
 
@@ -65,18 +65,18 @@ def test_only_what_is_new_is_a_change_and_force_is_new(ledger: Ledger) -> None:
     assert ledger.do(unwanted([4], is_forced=False)) == 1
     assert ledger.do(unwanted([4], is_forced=True)) == 2
     assert ledger.do(unwanted([4], is_forced=False)) == 2
-    assert ledger.state.unwanted == {4: Wish(2, True)}
+    assert ledger.state.unwanted == {4: CancelRequest(2, True)}
 
 
 def test_sessions_are_remembered_while_they_are_open(ledger: Ledger) -> None:
-    ledger.do(looked(1, 5, [3]))
-    ledger.do(looked(2, 4, []))
-    ledger.do(looked(1, 2, []))
-    assert ledger.state.looked == {1: 5, 2: 4}
+    ledger.do(acknowledge(1, 5, [3]))
+    ledger.do(acknowledge(2, 4, []))
+    ledger.do(acknowledge(1, 2, []))
+    assert ledger.state.acknowledged == {1: 5, 2: 4}
     ledger.do([Opcode.CLOSE_SESSION, 1])
-    ledger.do(looked(1, 6, [4]))
-    assert ledger.state.looked == {2: 4}
-    assert ledger.state.begun == {3: 1, 4: 1}, "what had begun there had begun"
+    ledger.do(acknowledge(1, 6, [4]))
+    assert ledger.state.acknowledged == {2: 4}
+    assert ledger.state.started == {3: 1, 4: 1}, "what had begun there had begun"
 
 
 def test_too_many_cancellations_at_a_time_are_refused(ledger: Ledger, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,10 +87,10 @@ def test_too_many_cancellations_at_a_time_are_refused(ledger: Ledger, monkeypatc
 
 
 def test_only_the_newest_that_had_begun_are_kept(ledger: Ledger, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cancels, "BEGUN_KEPT", 2)
+    monkeypatch.setattr(cancels, "STARTED_KEYS_MAX", 2)
     for key in (1, 2, 3):
-        ledger.do(looked(1, 1, [key]))
-    assert ledger.state.begun == {2: 1, 3: 1}
+        ledger.do(acknowledge(1, 1, [key]))
+    assert ledger.state.started == {2: 1, 3: 1}
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_a_malformed_command_changes_nothing(ledger: Ledger, command: list[Any])
 
 def test_a_snapshot_carries_all_of_it_and_an_older_one_nothing(ledger: Ledger) -> None:
     ledger.do(unwanted([3, 4], is_forced=True))
-    ledger.do(looked(1, 1, [4]))
+    ledger.do(acknowledge(1, 1, [4]))
     other = CancelsTable()
     heard: list[int] = []
     other.on_change = lambda: heard.append(other.state.number)
@@ -132,15 +132,15 @@ class Hands:
     def __init__(self, **keys: bool) -> None:
         self.keys = {int(name[1:]): runs for name, runs in keys.items()}
         self.withdrawals = CancelledTasks()
-        self.wishes: dict[int, Wish] = {}
+        self.wishes: dict[int, CancelRequest] = {}
         self.now = 10.0
 
     def look(self, number: int, unwanted: dict[int, bool]) -> Interrupts:
         """Key -> by force. What is new is of this change."""
         for key, is_forced in unwanted.items():
             if key not in self.wishes or is_forced > self.wishes[key].is_forced:
-                self.wishes[key] = Wish(number, is_forced)
-        return self.withdrawals.look(CancelsState(number=number, unwanted=self.wishes), self.find, self.now)
+                self.wishes[key] = CancelRequest(number, is_forced)
+        return self.withdrawals.update(CancelsState(number=number, unwanted=self.wishes), self.find, self.now)
 
     def find(self, keys: Iterable[int]) -> Mapping[int, bool]:
         return {key: self.keys[key] for key in keys if key in self.keys}
@@ -181,7 +181,7 @@ def test_a_run_that_had_begun_is_named_also_when_it_heeded() -> None:
 def test_a_run_that_does_not_heed_counts_as_begun_and_holds_up_nobody() -> None:
     hands = Hands(k1=True)
     hands.look(1, {1: False})
-    hands.now += HEED_S
+    hands.now += STOP_WAIT_S
     hands.look(1, {1: False})
     assert hands.withdrawals.report() == CancelReport(1, (1,))
 
@@ -189,16 +189,16 @@ def test_a_run_that_does_not_heed_counts_as_begun_and_holds_up_nobody() -> None:
 def test_a_later_change_does_not_hold_up_the_report_of_an_earlier_one() -> None:
     hands = Hands(k1=True, k2=True)
     hands.look(1, {1: False})
-    hands.now += HEED_S / 2
+    hands.now += STOP_WAIT_S / 2
     hands.look(2, {1: False, 2: False})
-    hands.now += HEED_S / 2
+    hands.now += STOP_WAIT_S / 2
     hands.look(2, {1: False, 2: False})
     assert hands.withdrawals.report() == CancelReport(1, (1,))
 
 
 def test_of_changes_that_come_at_once_none_is_reported_before_its_keys() -> None:
     hands = Hands(k1=True)
-    hands.wishes = {9: Wish(1, False), 1: Wish(2, False)}
+    hands.wishes = {9: CancelRequest(1, False), 1: CancelRequest(2, False)}
     hands.look(3, {8: False})
     assert hands.withdrawals.report() == CancelReport(1, ())
 
@@ -213,7 +213,7 @@ def test_force_is_ordered_of_a_run_that_was_asked_to_stop_before() -> None:
 def test_under_a_new_session_what_runs_on_is_said_again() -> None:
     hands = Hands(k1=True)
     hands.look(1, {1: False})
-    hands.now += HEED_S
+    hands.now += STOP_WAIT_S
     hands.look(1, {1: False})
     hands.withdrawals.reported(hands.withdrawals.report())
     hands.withdrawals.renewed()
@@ -225,13 +225,15 @@ def test_under_a_new_session_what_runs_on_is_said_again() -> None:
 SESSIONS = {1: ("a", True), 2: ("b", False)}
 
 
-def known(outcome: Outcome | None = None, state: ClaimState | None = None, *, session: int = 1, key: int = 9) -> Known:
+def known(
+    outcome: Outcome | None = None, state: ClaimState | None = None, *, session: int = 1, key: int = 9
+) -> LedgerFacts:
     claim = None if state is None else Claim(key, 0, 3, session, state, False)
-    return Known(key=key, outcome=outcome, claim=claim, high_water=100)
+    return LedgerFacts(key=key, outcome=outcome, claim=claim, high_water=100)
 
 
-def told(one: Known, begun: dict[int, int] | None = None, *, silent_nodes: tuple[str, ...] = ()) -> Any:
-    answer = verdict(one, begun or {}, SESSIONS.__getitem__, silent_nodes=silent_nodes, attempt=one.attempt)
+def told(one: LedgerFacts, begun: dict[int, int] | None = None, *, silent_nodes: tuple[str, ...] = ()) -> Any:
+    answer = decide_answer(one, begun or {}, SESSIONS.__getitem__, silent_nodes=silent_nodes, attempt=one.attempt)
     return answer.state, answer.node
 
 
@@ -252,13 +254,13 @@ def told(one: Known, begun: dict[int, int] | None = None, *, silent_nodes: tuple
     ],
 )
 def test_what_is_known_of_a_key_decides_what_is_told(
-    one: Known, begun: dict[int, int], expected: tuple[CancelState, str | None]
+    one: LedgerFacts, begun: dict[int, int], expected: tuple[CancelState, str | None]
 ) -> None:
     assert told(one, begun) == expected
 
 
 def test_while_a_node_is_silent_nobody_says_that_it_does_not_run_there() -> None:
-    answer = verdict(known(), {}, SESSIONS.__getitem__, silent_nodes=["c", "b"], attempt=0)
+    answer = decide_answer(known(), {}, SESSIONS.__getitem__, silent_nodes=["c", "b"], attempt=0)
     assert (answer.state, bool(answer)) == (CancelState.UNSURE, False)
     assert "no reply from b, c" in answer.why
 
@@ -277,11 +279,11 @@ def test_while_a_node_is_silent_nobody_says_that_it_does_not_run_there() -> None
         (known(key=100), {}, False),
     ],
 )
-def test_only_what_runs_nowhere_may_be_marked(one: Known, begun: dict[int, int], may: bool) -> None:
+def test_only_what_runs_nowhere_may_be_marked(one: LedgerFacts, begun: dict[int, int], may: bool) -> None:
     assert may_be_marked(one, begun, SESSIONS.__getitem__) is may
 
 
 def test_a_session_is_silent_until_it_has_looked_at_this_change() -> None:
-    state = CancelsState(number=4, looked={1: 4, 2: 3})
+    state = CancelsState(number=4, acknowledged={1: 4, 2: 3})
     assert silent(state, 4, [1, 2, 3]) == [2, 3]
     assert silent(state, 3, [1, 2]) == []

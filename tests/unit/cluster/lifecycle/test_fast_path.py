@@ -9,8 +9,8 @@ import pytest
 
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import (
-    Bury,
     Complete,
+    DeadLetter,
     Delivered,
     Disposal,
     Done,
@@ -20,8 +20,8 @@ from quorate.cluster.engine.life.fast_path_events import (
     Mark,
     Marked,
     Overtaken,
-    Ran,
     Run,
+    RunAborted,
     Stored,
     StoreDead,
     StoreResults,
@@ -89,7 +89,7 @@ def test_what_expired_before_it_began_is_marked_so() -> None:
     flow = FastPath()
     (run,) = flow.handle(replace(delivered([7, 8]), expires_ms={8: 5}))
     assert run == Run(tasks=[task(7), task(8)._replace(expires_ms=5)])
-    assert flow.handle(Ran(key=8, ending=Ending.EXPIRED)) == [Mark(keys=[8], outcome="expired")]
+    assert flow.handle(RunAborted(key=8, ending=Ending.EXPIRED)) == [Mark(keys=[8], outcome="expired")]
     assert flow.handle(Marked(keys=[8])) == [complete(1)]
 
 
@@ -130,7 +130,7 @@ def test_two_records_of_one_key_in_one_batch_run_once() -> None:
 def test_what_can_never_run_is_stored_dead_before_it_is_marked() -> None:
     flow = FastPath()
     dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", queue=PLACE.queue)
-    assert flow.handle(delivered([7], disposals={7: Bury(reason="no check")})) == [dead]
+    assert flow.handle(delivered([7], disposals={7: DeadLetter(reason="no check")})) == [dead]
     assert flow.handle(Stored(keys=[7])) == [Mark(keys=[7], outcome="dead")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
     assert len(flow) == 0
@@ -140,8 +140,8 @@ def test_what_is_given_up_goes_with_all_its_records_and_is_not_known_here_any_mo
     flow = FastPath()
     flow.handle(delivered([7, 8], 0))
     flow.handle(delivered([7], 5))
-    assert flow.give_up(7) == [(PLACE, 0, VALUE), (PLACE, 5, VALUE)]
-    assert flow.give_up(7) == []
+    assert flow.remove_running(7) == [(PLACE, 0, VALUE), (PLACE, 5, VALUE)]
+    assert flow.remove_running(7) == []
     assert (len(flow), flow.held_bytes) == (1, len(VALUE))
     assert flow.handle(Done(keys=[7])) == []
     assert flow.handle(Marked(keys=[7])) == []
@@ -161,7 +161,7 @@ def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
     flow.handle(Done(keys=[2]))
     flow.handle(Done(keys=[3], results=[b"r"]))
     assert [flow.is_becoming_final(key) for key in (1, 2, 3, 4, 5)] == [False, True, True, True, False]
-    flow.add_double(2, (PLACE, 9, VALUE))
+    flow.add_duplicate(2, (PLACE, 9, VALUE))
     assert flow.handle(Marked(keys=[2])) == [complete(1), complete(9)]
 
 
@@ -169,9 +169,11 @@ def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
 def test_a_task_that_was_returned_or_lost_is_given_back_once_with_its_further_records(ending: Ending) -> None:
     flow = FastPath()
     flow.handle(delivered([7, 7]))
-    assert flow.handle(Ran(key=7, ending=ending)) == [GiveBack(place=PLACE, offsets=[offset]) for offset in (0, 1)]
+    assert flow.handle(RunAborted(key=7, ending=ending)) == [
+        GiveBack(place=PLACE, offsets=[offset]) for offset in (0, 1)
+    ]
     assert (len(flow), flow.held_bytes) == (0, 0)
-    assert flow.handle(Ran(key=7, ending=ending)) == []
+    assert flow.handle(RunAborted(key=7, ending=ending)) == []
     assert flow.handle(delivered([7])) == [Run(tasks=[task(7)])]
 
 
@@ -179,7 +181,7 @@ def test_a_second_answer_for_an_ended_run_changes_nothing() -> None:
     flow = FastPath()
     flow.handle(delivered([7, 8]))
     flow.handle(Done(keys=[7]))
-    assert flow.handle(Ran(key=7, ending=Ending.LOST)) == []
+    assert flow.handle(RunAborted(key=7, ending=Ending.LOST)) == []
     assert flow.handle(Done(keys=[7])) == []
     assert flow.handle(Done(keys=[7, 8], results=[b"late", b"r"])) == [StoreResults(keys=[8], results=[b"r"])]
 
@@ -199,5 +201,5 @@ def test_a_purged_record_is_marked_cancelled_before_it_completes() -> None:
 def test_a_cancelled_run_is_marked_so() -> None:
     flow = FastPath()
     flow.handle(delivered([7]))
-    assert flow.handle(Ran(key=7, ending=Ending.CANCELLED)) == [Mark(keys=[7], outcome="cancelled")]
+    assert flow.handle(RunAborted(key=7, ending=Ending.CANCELLED)) == [Mark(keys=[7], outcome="cancelled")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]

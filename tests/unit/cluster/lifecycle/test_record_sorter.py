@@ -7,8 +7,8 @@ from collections.abc import Mapping
 import pytest
 
 from quorate.cluster.engine.life.claimed_task import Record
-from quorate.cluster.engine.life.events import Arrived
-from quorate.cluster.engine.life.fast_path_events import Bury, Delivered, Disposal, Drop, Event, Undecodable
+from quorate.cluster.engine.life.events import RecordsArrived
+from quorate.cluster.engine.life.fast_path_events import DeadLetter, Delivered, Disposal, Drop, Event, Undecodable
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import to_be_claimed
 from quorate.cluster.engine.life.terms import HandlerTerms
@@ -37,7 +37,7 @@ class World:
 
     def events(
         self, *records: tuple[int, bytes], must_claim: bool = False, suspect_below: int = 0
-    ) -> list[Event | Arrived]:
+    ) -> list[Event | RecordsArrived]:
         keys, values = [encode_key(key) for key, _ in records], [value for _, value in records]
         raw = RawRecords(self.place, keys, values, range(len(records)), must_claim, suspect_below)
         return self.sorter.events(raw, self.claims)
@@ -49,7 +49,7 @@ class World:
         short: list[int] = []
         claimed: list[Record] = []
         for event in self.events(*records, must_claim=must_claim, suspect_below=suspect_below):
-            if isinstance(event, Arrived):
+            if isinstance(event, RecordsArrived):
                 claimed += event.records
             elif isinstance(event, Delivered):
                 assert len(event.columns.handlers) == len(event.keys) == len(event.offsets)
@@ -210,7 +210,7 @@ def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(
     (record,) = world.sort((1, values[0]))[1]
     assert record.terms.guarantee is Guarantee.EXACTLY_ONCE
     disposal = world.deliver((2, values[1])).disposals[2]
-    assert isinstance(disposal, Bury)
+    assert isinstance(disposal, DeadLetter)
     assert "needs a check" in disposal.reason
 
 
@@ -228,4 +228,4 @@ def test_an_unwanted_task_is_dropped_also_beside_one_that_is_claimed(world: Worl
     short, claimed = world.events((7, again), (8, task("h")))
     assert isinstance(short, Delivered)
     assert short.disposals == {8: Drop()}
-    assert isinstance(claimed, Arrived)
+    assert isinstance(claimed, RecordsArrived)

@@ -7,7 +7,7 @@ import pytest
 from quorate.cluster.engine.life.retry_record import (
     ATTEMPTS_KEPT_MAX,
     MORE_BYTES_MAX,
-    Retrying,
+    RetryPlanner,
     answered_of,
     deaths_of,
     last_traceback,
@@ -27,16 +27,16 @@ MESSAGE_BYTES_MAX = 1_048_588  # the broker's default
 BROKEN = Fault(("builtins.ValueError", "builtins.Exception"))
 
 
-def retrying(policy: Retry | None = None, node: str = "node1") -> Retrying:
+def retrying(policy: Retry | None = None, node: str = "node1") -> RetryPlanner:
     handlers = {"h": Handler(name="h", retry=policy)}
-    return Retrying("t", handlers=handlers, node=node, random=lambda: 1.0)
+    return RetryPlanner("t", handlers=handlers, node=node, random=lambda: 1.0)
 
 
 def again(
-    desk: Retrying, record: Envelope, error: str, attempt: int, *, fault: Fault = BROKEN, priority: str = "low"
+    desk: RetryPlanner, record: Envelope, error: str, attempt: int, *, fault: Fault = BROKEN, priority: str = "low"
 ) -> tuple[str, Delayed, Envelope]:
     """Topic, what stands there, and the record of the next attempt."""
-    verdict = desk.judge(record, fault, error)
+    verdict = desk.decide(record, fault, error)
     assert verdict.after_s is not None
     forward = desk.retry(
         record,
@@ -84,7 +84,7 @@ def test_an_attempt_that_was_nobodys_fault_is_told_apart() -> None:
         record = decode_envelope(decode_delayed(forward.value).value)
     assert record.options["uncounted"] == 3
     assert "failures" not in record.options
-    assert desk.judge(record, BROKEN, "boom").after_s is not None
+    assert desk.decide(record, BROKEN, "boom").after_s is not None
 
 
 def test_a_longer_wait_goes_to_a_rung() -> None:
@@ -95,7 +95,7 @@ def test_after_the_last_attempt_all_of_them_are_told() -> None:
     desk, record = retrying(Retry(max_attempts=3)), Envelope(handler="h", arguments=b"")
     for attempt in (1, 2):
         record = again(desk, record, f"boom {attempt}", attempt)[2]
-    verdict = desk.judge(record, BROKEN, "boom 3\ntrace")
+    verdict = desk.decide(record, BROKEN, "boom 3\ntrace")
     assert verdict.after_s is None
     assert verdict.reason == "3 attempts failed; last error: boom 3\ntrace"
     attempts = desk.attempts(record, 3, "boom 3\ntrace", NOW_MS + 3)
@@ -105,13 +105,13 @@ def test_after_the_last_attempt_all_of_them_are_told() -> None:
 
 
 def test_a_handler_without_retries_says_only_its_error() -> None:
-    verdict = retrying(None).judge(Envelope(handler="h", arguments=b""), BROKEN, "boom")
+    verdict = retrying(None).decide(Envelope(handler="h", arguments=b""), BROKEN, "boom")
     assert (verdict.after_s, verdict.reason) == (None, "boom")
 
 
 def test_a_handler_that_this_node_does_not_know_is_tried_again_as_others_may() -> None:
     record = Envelope(handler="newer", arguments=b"")
-    assert retrying().judge(record, Fault(), "no handler").after_s is not None
+    assert retrying().decide(record, Fault(), "no handler").after_s is not None
 
 
 def test_the_history_is_bounded_and_the_count_is_not() -> None:
@@ -140,7 +140,7 @@ def test_a_record_of_the_largest_size_can_be_retried_and_die() -> None:
     for attempt in range(1, 60):
         record = again(desk, record, text, attempt, fault=Fault((names[attempt % len(names)],)))[2]
     # Then
-    verdict = desk.judge(record, BROKEN, text)
+    verdict = desk.decide(record, BROKEN, text)
     attempts = desk.attempts(record, 60, text, NOW_MS)
     value = encode_envelope(record, more_bytes=MORE_BYTES_MAX)
     assert len(encode_dead(verdict.reason, value, attempts=attempts)) < MESSAGE_BYTES_MAX - 1000

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.engine.members.activity import Look, activity
+from quorate.cluster.engine.members.activity import ClusterSample, activity
 from quorate.cluster.values.views import BacklogView, LanesView, LaneView, NodeView, RunnerView
 
 pytestmark = pytest.mark.unit
@@ -39,10 +39,10 @@ LANES = LanesView(
 
 
 def test_what_was_counted_between_two_looks_is_told_by_the_second() -> None:
-    before = Look(at_s=10.0, nodes=[NODE], lanes=[LANES], runs=[])
+    before = ClusterSample(at_s=10.0, nodes=[NODE], lanes=[LANES], runs=[])
     later = replace(NODE, counters={"done": 300, "dead": 3, "retried": 9})
     restarted = replace(NODE, name="n2", peer="n2:1", is_leader=False, counters={"done": 4000})
-    now = activity(before, Look(at_s=12.0, nodes=[later, restarted], lanes=[LANES], runs=[]))
+    now = activity(before, ClusterSample(at_s=12.0, nodes=[later, restarted], lanes=[LANES], runs=[]))
     one, two = now.nodes
     assert (now.ended_per_s, now.failed_per_s) == (101.0, 3.0)
     assert (one.running, one.slots, one.queued, one.processes, one.memory_bytes) == (2, 6, 4, 2, 2000)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables.label_news import worth_telling
+from quorate.cluster.engine.tables.label_changes import labels_to_replicate
 from quorate.executor import Label, Lane
 
 pytestmark = pytest.mark.unit
@@ -24,43 +24,43 @@ def told(*labels: Label) -> dict[tuple[str, str], Label]:
 
 
 def test_a_new_label_is_told_when_it_is_no_guess_any_more() -> None:
-    assert worth_telling([replace(SHORT, samples=49)], {}) == []
-    assert worth_telling([SHORT], {}) == [SHORT]
-    assert worth_telling([replace(LONG, samples=2)], {}) == []
-    assert worth_telling([LONG], {}) == [LONG]
+    assert labels_to_replicate([replace(SHORT, samples=49)], {}) == []
+    assert labels_to_replicate([SHORT], {}) == [SHORT]
+    assert labels_to_replicate([replace(LONG, samples=2)], {}) == []
+    assert labels_to_replicate([LONG], {}) == [LONG]
 
 
 def test_a_lane_that_changed_is_told_at_once_and_before_all_else() -> None:
     slower = replace(SHORT, handler="slower", mean_s=0.030)
-    assert worth_telling([slower, LONG], told(SHORT, replace(slower, mean_s=0.010))) == [LONG, slower]
+    assert labels_to_replicate([slower, LONG], told(SHORT, replace(slower, mean_s=0.010))) == [LONG, slower]
 
 
 @pytest.mark.parametrize(
     ("mean_s", "is_news"), [(0.012, False), (0.0239, False), (0.024, True), (0.0061, False), (0.006, True)]
 )
 def test_a_mean_is_told_when_it_has_doubled_or_halved(mean_s: float, is_news: bool) -> None:
-    assert bool(worth_telling([replace(SHORT, mean_s=mean_s)], told(SHORT))) == is_news
+    assert bool(labels_to_replicate([replace(SHORT, mean_s=mean_s)], told(SHORT))) == is_news
 
 
 def test_means_below_a_millisecond_are_all_alike() -> None:
     brief = replace(SHORT, mean_s=2e-6)
-    assert worth_telling([replace(brief, mean_s=9e-4)], told(brief)) == []
+    assert labels_to_replicate([replace(brief, mean_s=9e-4)], told(brief)) == []
 
 
 def test_a_label_with_four_times_the_runs_behind_it_is_told_again() -> None:
-    assert worth_telling([replace(SHORT, samples=199)], told(SHORT)) == []
-    assert worth_telling([replace(SHORT, samples=200)], told(SHORT)) == [replace(SHORT, samples=200)]
+    assert labels_to_replicate([replace(SHORT, samples=199)], told(SHORT)) == []
+    assert labels_to_replicate([replace(SHORT, samples=200)], told(SHORT)) == [replace(SHORT, samples=200)]
 
 
 def test_a_kind_that_the_table_would_refuse_holds_up_nothing() -> None:
-    assert worth_telling([replace(SHORT, kind="k" * 201), LONG], {}) == [LONG]
+    assert labels_to_replicate([replace(SHORT, kind="k" * 201), LONG], {}) == [LONG]
 
 
 def test_no_more_than_a_command_is_told_at_once_and_the_rest_later() -> None:
     many = [replace(SHORT, kind=str(number)) for number in range(40)]
-    first = worth_telling(many, {})
+    first = labels_to_replicate(many, {})
     assert first == many[:32]
-    assert worth_telling(many, told(*first)) == many[32:]
+    assert labels_to_replicate(many, told(*first)) == many[32:]
 
 
 @given(st.lists(st.tuples(st.sampled_from(Lane), st.floats(0.0, 10.0), st.integers(0, 300)), max_size=30))
@@ -68,9 +68,9 @@ def test_what_was_told_is_no_news_and_what_is_kept_back_hardly_differs(history: 
     known: dict[tuple[str, str], Label] = {}
     for lane, mean_s, samples in history:
         label = replace(SHORT, lane=lane, mean_s=mean_s, samples=samples)
-        news = worth_telling([label], known)
+        news = labels_to_replicate([label], known)
         known |= told(*news)
-        assert worth_telling([label], known) == []
+        assert labels_to_replicate([label], known) == []
         if not news and known and samples >= 50:
             [before] = known.values()
             assert before.lane is lane

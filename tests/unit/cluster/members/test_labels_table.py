@@ -17,7 +17,7 @@ from quorate.cluster.engine.tables.labels import (
     LabelsTable,
     forget,
     learn,
-    learnt_by,
+    reported_by,
     routing_labels,
 )
 from quorate.consensus import CommandRefused, Context
@@ -60,7 +60,7 @@ def test_a_node_tells_its_own_rows_and_a_later_word_replaces_the_former() -> Non
     assert table.apply(learn("b:1", [label()]), SOMEWHERE) == 3
     assert table.apply(learn("a:1", [label(lane=Lane.CPU_LONG)]), SOMEWHERE) == 3
     assert table.rows[LabelKey("thumb", "", "a:1")].lane is Lane.CPU_LONG
-    assert learnt_by(table.rows, "b:1") == {("thumb", ""): label()}
+    assert reported_by(table.rows, "b:1") == {("thumb", ""): label()}
     assert len(changes) == 3
     # And the same word again is no news.
     table.apply(learn("b:1", [label()]), SOMEWHERE)

@@ -26,7 +26,7 @@ def test_news_arrive_as_they_were_told() -> None:
         name="a",
         api="h:1",
         lanes={"cpu-short": LaneLoad(slots=2, mean_s=0.5)},
-        in_hand=(2**62, 3),
+        in_flight=(2**62, 3),
         handlers=("mail", "pdf"),
         absent=("resize",),
         run_s={"pdf": 0.25},
@@ -45,10 +45,10 @@ def test_news_arrive_as_they_were_told() -> None:
 
 def test_a_node_with_much_in_hand_tells_of_the_oldest_and_of_the_newest_progress() -> None:
     progress = {key: ProgressView(done=1.0, total=2.0, note="x" * 1000) for key in range(10_000)}
-    sent = encode_news(NodeNews(in_hand=range(10**6), progress=progress))
+    sent = encode_news(NodeNews(in_flight=range(10**6), progress=progress))
     assert len(sent) < 32_000
     news = decode_news(sent)
-    assert news.in_hand == tuple(range(KEYS_MAX))
+    assert news.in_flight == tuple(range(KEYS_MAX))
     assert list(news.progress) == list(range(10_000 - PROGRESS_MAX, 10_000))
 
 

@@ -53,7 +53,7 @@ def search(
         is_settled=lambda key, place: (key or place) in settled,
     )
     for record in records:
-        made.look(record)
+        made.scan(record)
     return made
 
 

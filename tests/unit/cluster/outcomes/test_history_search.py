@@ -35,7 +35,7 @@ BLOCKS = [
 def look(records: Sequence[StoredRecord] = BLOCKS, limit: int = 100, **chosen: object) -> HistorySearch:
     search = HistorySearch(chosen=TaskFilter(**chosen), limit=limit)  # type: ignore[arg-type]
     for record in records:
-        search.look(record)
+        search.scan(record)
         if search.is_full or search.is_over:
             break
     return search
@@ -66,8 +66,8 @@ def test_a_page_that_is_full_goes_on_within_its_block() -> None:
     assert ([one.key for one in first.found], first.cursor) == ([6, 5, 4], "8:1")
     offset, rows = parse_cursor(first.cursor) or (0, 0)
     search = HistorySearch(chosen=TaskFilter(), limit=3)
-    search.look(BLOCKS[1], rows)
-    search.look(BLOCKS[2])
+    search.scan(BLOCKS[1], rows)
+    search.scan(BLOCKS[2])
     assert (offset, [one.key for one in search.found]) == (8, [3, 2, 1])
     assert first.left_out + search.left_out == 70, "told once"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.outcomes.result_index import Found, Newest, ResultIndex, Span, slack_s
+from quorate.cluster.engine.outcomes.result_index import BoundedCache, Found, ResultIndex, Span, slack_s
 
 pytestmark = pytest.mark.unit
 
@@ -134,7 +134,7 @@ def test_a_key_below_those_that_expired_here_is_not_gone_for_that() -> None:
 
 
 def test_the_newest_are_bounded_in_number_and_in_bytes() -> None:
-    kept: Newest[bytes] = Newest(len, items_max=3, bytes_max=10)
+    kept: BoundedCache[bytes] = BoundedCache(len, items_max=3, bytes_max=10)
     for key in range(5):
         kept.put(key, b"ab")
     assert [key for key in range(5) if kept.get(key)] == [2, 3, 4]

@@ -19,7 +19,7 @@ MEAN_MIN_S = 0.001  # changes below this mean do not matter
 SAMPLES_FACTOR = 4
 
 
-def worth_telling(own: Iterable[Label], told: Mapping[tuple[str, str], Label]) -> list[Label]:
+def labels_to_replicate(own: Iterable[Label], told: Mapping[tuple[str, str], Label]) -> list[Label]:
     """Return the labels to replicate, lane changes first, up to the size of one command.
 
     `told` has the labels that this node has already replicated, by handler and kind.

@@ -36,7 +36,7 @@ class _Chunk:
         return self.group.offsets[self.taken :]
 
 
-class Line:
+class Subqueue:
     """One queue's part of a partition.
 
     An open offset is either *waiting* or has been taken, which means that it is in flight, lent or held. A waiting
@@ -44,13 +44,13 @@ class Line:
 
     Attributes:
         since_ms: When the oldest waiting task was stored, as far as that is known.
-        appetite: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
+        read_ahead: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
         suspects: How many more tasks to claim because a dead owner may have been running them.
         swept_below: The sweep has seen the open offsets below this one.
     """
 
     __slots__ = (
-        *("_chunks", "appetite", "cached", "cached_bytes", "open", "place", "record_bytes"),
+        *("_chunks", "read_ahead", "cached", "cached_bytes", "open", "place", "record_bytes"),
         *("since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
     )
 
@@ -58,7 +58,7 @@ class Line:
         self.place, self.suspects = place, suspects
         self.open, self.uncached = BitMap64(), BitMap64()
         self._chunks: deque[_Chunk] = deque()
-        self.cached = self.cached_bytes = self.since_ms = self.appetite = self.swept_below = 0
+        self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = 0
         self.record_bytes = 0.0
         self.used_s, self.swept_s = float("-inf"), now
 
@@ -67,11 +67,11 @@ class Line:
         return self.cached + len(self.uncached)
 
     @property
-    def is_hungry(self) -> bool:
+    def needs_bodies(self) -> bool:
         """Whether to read more bodies now. Tasks that were given back are read even if later ones are cached."""
-        if not (self.uncached and self.appetite):
+        if not (self.uncached and self.read_ahead):
             return False
-        is_low = self.cached < self.appetite and self.cached_bytes < PREFETCH_BYTES
+        is_low = self.cached < self.read_ahead and self.cached_bytes < PREFETCH_BYTES
         return is_low or (bool(self._chunks) and self.uncached.min() < self._chunks[0].head())
 
     def stored_ms(self, value: bytes) -> int:
@@ -145,7 +145,7 @@ class Line:
 
     def next_to_read(self) -> tuple[int, int]:
         """Return the range of offsets that holds the next bodies to cache."""
-        wanted = list(islice(self.uncached, 2 * self.appetite))
+        wanted = list(islice(self.uncached, 2 * self.read_ahead))
         return wanted[0], wanted[-1] + 1
 
     def _chunk(self, group: RecordGroup, size: int, stored_ms: int) -> _Chunk:

@@ -40,7 +40,7 @@ class NodeCondition:
     is_new_cluster: bool = False
 
 
-class Holdings:
+class NodeGrants:
     """The grants of one node. `grants` is replaced, never changed in place."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN, LeaderEpochs
 PartitionRef = tuple[str, int]  # topic, partition
 
 
-class LogWatch:
+class TruncationDetector:
     def __init__(self) -> None:
         self._seen: dict[PartitionRef, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
         self._epochs: dict[PartitionRef, LeaderEpochs] = {}
@@ -21,18 +21,18 @@ class LogWatch:
         if offset > 0 and epoch >= 0:
             self._seen[place] = epoch, offset
 
-    def is_shorter(self, place: PartitionRef, offset: int, epoch: int | None) -> bool:
+    def is_truncated(self, place: PartitionRef, offset: int, epoch: int | None) -> bool:
         """Note the next record that was read. Return true once for each truncation."""
         if epoch is None or epoch < 0:  # the broker does not report epochs
             return False
         last_epoch, end = self._seen.get(place, (epoch, offset))
-        is_shorter = epoch > last_epoch and offset < end
-        if is_shorter or epoch >= last_epoch:
-            self._seen[place] = epoch, offset + 1 if is_shorter else max(end, offset + 1)
-        if is_shorter or place not in self._epochs:
+        is_truncated = epoch > last_epoch and offset < end
+        if is_truncated or epoch >= last_epoch:
+            self._seen[place] = epoch, offset + 1 if is_truncated else max(end, offset + 1)
+        if is_truncated or place not in self._epochs:
             self._epochs[place] = LeaderEpochs()
         self._epochs[place].read(offset, epoch)
-        return is_shorter
+        return is_truncated
 
     def epoch_before(self, place: PartitionRef, offset: int) -> int:
         """Return the leader epoch to commit with `offset`."""

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 
 from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 
-from quorate.cluster.kafka.writing.producer import read_place
+from quorate.cluster.kafka.writing.producer import record_position
 
 ASK_S = 2.0
 PartitionRef = tuple[str, int]  # topic, partition
@@ -21,7 +21,7 @@ PartitionRef = tuple[str, int]  # topic, partition
 _log = logging.getLogger(__name__)
 
 
-class ResumedPlaces:
+class ResumeCheck:
     """Checks the newly assigned partitions of one consumer, in that consumer's thread."""
 
     def __init__(self, consumer: Consumer) -> None:
@@ -31,22 +31,22 @@ class ResumedPlaces:
     def assigned(self, parts: Iterable[TopicPartition]) -> None:
         self._new |= {(part.topic, part.partition) for part in parts}
 
-    def gone(self, parts: Iterable[TopicPartition]) -> None:
+    def revoked(self, parts: Iterable[TopicPartition]) -> None:
         self._new -= {(part.topic, part.partition) for part in parts}
 
-    def whole(self, messages: Sequence[Message]) -> Sequence[Message]:
+    def validated(self, messages: Sequence[Message]) -> Sequence[Message]:
         """Return `messages` without those of partitions that were rewound, for validation or after a failed request."""
         if not self._new:
             return messages
         firsts: dict[PartitionRef, Message] = {}
         for message in messages:
-            place = read_place(message)[:2]
+            place = record_position(message)[:2]
             if place in self._new:
                 firsts.setdefault(place, message)
         if not firsts:
             return messages
         again = self._read_again(firsts)
-        return [message for message in messages if read_place(message)[:2] not in again]
+        return [message for message in messages if record_position(message)[:2] not in again]
 
     def _read_again(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
         again: set[PartitionRef] = set()
@@ -54,7 +54,7 @@ class ResumedPlaces:
             committed = self._consumer.committed([TopicPartition(*place) for place in firsts], timeout=ASK_S)
         except KafkaException as error:
             _log.warning("committed_places_unknown why=%s", error)
-            return {place for place, first in firsts.items() if self._seek(TopicPartition(*read_place(first)))}
+            return {place for place, first in firsts.items() if self._seek(TopicPartition(*record_position(first)))}
         for part in committed:
             place = part.topic, part.partition
             self._new.discard(place)
