@@ -1,7 +1,8 @@
 """`Executor`, the package's public API: it accepts tasks or functions and reports one outcome for each (shell).
 
-The owner thread does the work, so methods may be called from any thread. Callbacks run on the owner thread and must not
-block. The first `submit` starts an executor if necessary, and a stopped executor cannot be restarted.
+One background thread, the *owner thread* (`owner_thread.py`), owns all scheduling state. The methods here only pass it
+tasks and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner
+thread and must not block.
 """
 
 from __future__ import annotations
@@ -50,8 +51,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 WORKERS_MIN = 2
-SLOW_S = 10.0  # a start that takes longer is logged
-STOP_S = 10.0  # added to the grace period, for stop hooks, kills and the fork server's exit
+SLOW_START_S = 10.0  # a start that takes longer is logged
+STOP_MARGIN_S = 10.0  # added to the grace period, for stop hooks, kills and the fork server's exit
 REASONS_MAX = 500
 
 
@@ -148,7 +149,7 @@ class Executor:
             task_log=task_log,
             worker_memory_mb=worker_memory_mb,
         )
-        self._starting = threading.Lock()
+        self._start_lock = threading.Lock()
         self._is_started = False
         self._listeners: list[WorkerListener] = []
         self._remote_workers: RemoteWorkers | None = None
@@ -169,7 +170,7 @@ class Executor:
             HandlerLoadError: No source could be loaded in time. The executor is then stopped.
             ExecutorError: The executor has already been started or stopped.
         """
-        with self._starting:
+        with self._start_lock:
             if self._is_started:
                 raise ExecutorError("this executor has already been started or stopped; create a new one")
             self._start(timeout_s)
@@ -179,14 +180,14 @@ class Executor:
         self._is_started = True
         self._intake.open(owner.thread)
         owner.thread.start()
-        is_up = owner.is_up.wait(min(timeout_s, SLOW_S))
-        if not is_up and timeout_s > SLOW_S:
+        is_up = owner.is_up.wait(min(timeout_s, SLOW_START_S))
+        if not is_up and timeout_s > SLOW_START_S:
             log.warning(
                 "no handler is ready after %g s; waiting up to %g s in total for imports and start hooks",
-                SLOW_S,
+                SLOW_START_S,
                 timeout_s,
             )
-            is_up = owner.is_up.wait(timeout_s - SLOW_S)
+            is_up = owner.is_up.wait(timeout_s - SLOW_START_S)
         if owner.failure is not None or not (is_up or owner.versions.is_any_ready):
             reason = (
                 owner.failure or f"no worker became ready within {timeout_s} s; check for slow imports or start hooks"
@@ -202,7 +203,7 @@ class Executor:
         Args:
             grace_s: Seconds that running tasks get to finish before their processes are killed.
         """
-        with self._starting:
+        with self._start_lock:
             self._is_started = True
         self._stop(grace_s)
 
@@ -210,7 +211,7 @@ class Executor:
         with contextlib.suppress(ExecutorStopped):
             self._intake.post(partial(self._owner.commands.stop, grace_s))
         if self._owner.thread.is_alive() and self._owner.thread is not threading.current_thread():
-            self._owner.thread.join(grace_s + STOP_S)
+            self._owner.thread.join(grace_s + STOP_MARGIN_S)
         while self._listeners:
             self._listeners.pop().stop()
 
@@ -228,15 +229,16 @@ class Executor:
 
     def _report(self, outcomes: list[Outcome]) -> None:
         """Pass outcomes to their futures or to `on_outcomes`. All `_report` methods run on the owner thread."""
-        if (outcomes := self._submitted.sort(outcomes)) and self._on_outcomes is not None:
+        if (outcomes := self._submitted.route_outcomes(outcomes)) and self._on_outcomes is not None:
             self._on_outcomes(outcomes)
 
     def _report_done(self, seqs: list[int]) -> None:
-        if (seqs := self._submitted.sort_done(seqs)) and self._on_done is not None:
+        if (seqs := self._submitted.route_done(seqs)) and self._on_done is not None:
             self._on_done(seqs)
 
     def _report_run_times(self, run_times: list[tuple[int, float]]) -> None:
-        if (offered := [one for one in run_times if one[0] >= 0]) and self._on_run_times is not None:  # not functions
+        offered = [(seq, run_s) for seq, run_s in run_times if seq >= 0]  # submitted functions have negative seqs
+        if offered and self._on_run_times is not None:
             self._on_run_times(offered)
 
     # Tasks.
@@ -472,7 +474,7 @@ class Executor:
         from quorate.executor.remote_workers.listener import WorkerListener
         from quorate.executor.remote_workers.remote_workers import OwnerThreadPortal
 
-        workers = self._intake.call(self._with_remote_workers)
+        workers = self._intake.call(self._ensure_remote_workers)
         workers.return_s = return_s or workers.return_s
         workers.admit = admit or workers.admit
         portal = OwnerThreadPortal(self._intake, workers)
@@ -481,7 +483,7 @@ class Executor:
         self._listeners.append(listener)
         return port
 
-    def _with_remote_workers(self) -> RemoteWorkers:
+    def _ensure_remote_workers(self) -> RemoteWorkers:
         """Return the `RemoteWorkers`, creating it on first use. Must run on the owner thread."""
         from quorate.executor.remote_workers.remote_workers import RemoteWorkers
 
@@ -490,7 +492,7 @@ class Executor:
             self._remote_workers = RemoteWorkers(
                 owner.versions, owner.sources, owner.scheduler, owner.dispatch, owner.supervisor
             )
-            owner.look = self._remote_workers.look
+            owner.on_tick = self._remote_workers.look
         return self._remote_workers
 
     # Functions.
@@ -518,11 +520,11 @@ class Executor:
             PayloadError: The arguments cannot be encoded.
             ExecutorStopped: The executor has stopped.
         """
-        found = self._submitted.locate(function)
-        with self._starting:
+        located = self._submitted.locate(function)
+        with self._start_lock:
             if not self._is_started:
                 self._start(30.0)
-        return self._submitted.submit(function, found, args, kwargs)
+        return self._submitted.submit(function, located, args, kwargs)
 
     def _add_function(self, function: SubmittedFunction) -> None:
         self._intake.post(lambda: self._owner.sources.add_function(function, time.monotonic()))
@@ -562,8 +564,8 @@ class Executor:
         Raises:
             ExecutorStopped: The executor has stopped.
         """
-        told = tuple(labels)
-        self._intake.post(lambda: self._owner.scheduler.tell(told, time.monotonic()))
+        peer_labels = tuple(labels)
+        self._intake.post(lambda: self._owner.scheduler.tell(peer_labels, time.monotonic()))
 
     def labels(self) -> list[Label]:
         """Return the labels that this executor has learned from its own measurements."""

@@ -26,7 +26,7 @@ class Histogram:
         self.sum_s += value_s * times
 
     def include(self, other: Histogram) -> None:
-        self.counts = [one + more for one, more in zip(self.counts, other.counts, strict=True)]
+        self.counts = [own + added for own, added in zip(self.counts, other.counts, strict=True)]
         self.sum_s += other.sum_s
 
     def since(self, before: Histogram) -> Histogram:
@@ -43,14 +43,14 @@ class Histogram:
 
     def quantile_s(self, share: float) -> float | None:
         """Estimate a quantile by linear interpolation, capped at the last edge. Return `None` if there is no data."""
-        wanted, below = share * self.count, 0
-        if not wanted:
+        rank, below = share * self.count, 0
+        if not rank:
             return None
         for number, count in enumerate(self.counts):
-            if count and below + count >= wanted:
+            if count and below + count >= rank:
                 if number == len(EDGES_S):
                     return EDGES_S[-1]
                 low_s = EDGES_S[number - 1] if number else 0.0
-                return low_s + (EDGES_S[number] - low_s) * (wanted - below) / count
+                return low_s + (EDGES_S[number] - low_s) * (rank - below) / count
             below += count
         return EDGES_S[-1]

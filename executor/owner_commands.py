@@ -1,7 +1,9 @@
-"""Commands from other threads that involve several parts of the executor (shell).
+"""Implements the `Executor` methods that involve several components, such as `stop`, `cancel` and `statistics` (shell).
 
-Commands arrive through the intake and run on the owner thread. They never block: work that cannot be done immediately
-is completed in later turns.
+`Executor` queues each call in the intake, and the executor's owner thread runs it. A command never blocks: work that
+cannot be done immediately is completed in later turns of that thread's loop.
+
+A task has two identifiers here: the `seq` that the caller chose, and the `number` that it gets when sent to a runner.
 """
 
 from __future__ import annotations
@@ -67,19 +69,19 @@ class OwnerCommands:
     def return_or_interrupt(self, seqs: frozenset[int], kill_after_s: float | None) -> None:
         self._take_back(seqs, Status.RETURNED, kill_after_s)
 
-    def _take_back(self, seqs: Collection[int], unbegun: Status, kill_after_s: float | None) -> bool:
-        """End tasks that have not started with the status `unbegun`, and interrupt those that are running."""
-        waiting, sent = self._outcomes.take_back(seqs, unbegun, time.monotonic(), kill_after_s)
-        inside: dict[int, list[int]] = {}
+    def _take_back(self, seqs: Collection[int], unstarted_status: Status, kill_after_s: float | None) -> bool:
+        """End tasks that have not started with the status `unstarted_status`, and interrupt those that are running."""
+        queued, sent = self._outcomes.take_back(seqs, unstarted_status, time.monotonic(), kill_after_s)
+        numbers_by_runner: dict[int, list[int]] = {}
         for runner, number in sent:
-            inside.setdefault(runner, []).append(number)
-        for runner, numbers in inside.items():
+            numbers_by_runner.setdefault(runner, []).append(number)
+        for runner, numbers in numbers_by_runner.items():
             process = self._supervisor.runners[runner]
             process.recall(numbers)
             for number in numbers:
                 if kill_after_s is not None or not self._finishes_when_cancelled(number):
                     process.cancel(number)
-        return bool(waiting or sent)
+        return bool(queued or sent)
 
     def _finishes_when_cancelled(self, number: int) -> bool:
         task = self._scheduler.task(number)
@@ -95,6 +97,7 @@ class OwnerCommands:
             self._outcomes.end(task, Status.RETURNED)
 
     def hold(self, lease: int, until_s: float) -> None:
+        """Set or renew the lease. Queued tasks that need an earlier lease end as RETURNED."""
         if lease != self._supervisor.lease:
             self._outcomes.hold(lease, time.monotonic())
         self._supervisor.hold(lease, until_s)
@@ -131,9 +134,9 @@ class OwnerCommands:
         running, limit = (0, UNLIMITED) if use is None else (use.running, use.limit)
         lane = self._scheduler.labels.lane(handler, kind)
         place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)
-        for number, started in self._scheduler.find({seq}):
-            runner = self._supervisor.runners[number]
-            since_s = dict(runner.running()).get(started)
+        for runner_number, task_number in self._scheduler.find({seq}):
+            runner = self._supervisor.runners[runner_number]
+            since_s = dict(runner.running()).get(task_number)
             if since_s is not None:
                 return replace(place, running_s=max(0.0, time.monotonic() - since_s), pid=runner.pid)
         return place

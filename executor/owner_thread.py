@@ -46,7 +46,7 @@ ENDING_TICK_S = 0.01  # while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0
 DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
 HOOKS_S = 2.0  # extra time for stop hooks when the executor stops, or after the last task of a long drain
-GONE_S = 4.0  # time for killed processes to exit
+EXIT_WAIT_S = 4.0  # time for killed processes to exit
 UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
 
 
@@ -56,7 +56,7 @@ class OwnerThread:
     Attributes:
         is_up: Set once every source has either loaded or failed to load.
         failure: Why no source could be loaded, or why the thread crashed.
-        look: An optional function to call on each tick.
+        on_tick: An optional function to call on each tick.
     """
 
     def __init__(
@@ -76,7 +76,7 @@ class OwnerThread:
         self.failure: str | None = None
         self.is_up = threading.Event()
         self.thread = threading.Thread(target=self._run, name="executor", daemon=True)
-        self.look: Callable[[float], None] | None = None
+        self.on_tick: Callable[[float], None] | None = None
         self._intake, self._callbacks = intake, callbacks
         self._table = HandlerTable(handlers)
         callable_ = self._table.callable
@@ -134,7 +134,7 @@ class OwnerThread:
         if supervisor.has_ending:
             for runner in supervisor.gone(now):
                 self._dispatch_all(now)
-                self._forget(runner, now)
+                self._handle_exit(runner, now)
         self._inbox.extend(self._intake.take())
         while self._inbox:
             self._accept(self._inbox.popleft(), now)
@@ -148,7 +148,7 @@ class OwnerThread:
             self._carry_out(instruction, now)
         supervisor.write()
         if self._outcomes.deaths:
-            self._tell_deaths()
+            self._forward_deaths()
         while self.versions.troubles:
             log.error(self.versions.troubles.pop(0))
         self._report()
@@ -187,25 +187,25 @@ class OwnerThread:
         self._accepted += len(tasks)
         self._tick_s = min(self._tick_s, now + TICK_S)
         self._gauges_s = min(self._gauges_s, now + GAUGES_S)
-        good, refused = self._table.sort(tasks, handlers)
+        accepted, refused = self._table.split_runnable(tasks, handlers)
         for task, status, text in refused:
             self._outcomes.end(task, status, text)
         if self.commands.stop_s is not None:
-            for task in good:
+            for task in accepted:
                 self._outcomes.end(task, Status.RETURNED)
             return
         try:
-            self.scheduler.offer(good, now)
+            self.scheduler.offer(accepted, now)
         except Exception:
-            self._outcomes.displaced(good)
+            self._outcomes.displaced(accepted)
             raise
 
     def _tick(self, now: float) -> None:
         supervisor, scheduler = self.supervisor, self.scheduler
         self._tick_s = now + (IDLE_TICK_S if scheduler.is_idle else TICK_S)
         supervisor.keep_fork_server(now)
-        if self.look is not None:
-            self.look(now)
+        if self.on_tick is not None:
+            self.on_tick(now)
         for runner in supervisor.runners.values():
             if runner.is_ready:
                 scheduler.looked(runner.number, runner.running(), now)
@@ -219,10 +219,10 @@ class OwnerThread:
         if self._callbacks.capacity is not None:
             for task in scheduler.view.take_surplus(now, self._table.checks):
                 self._outcomes.end(task, Status.RETURNED)
-        for number_of_runner, number in self._outcomes.overdue(now):
+        for runner_number, number in self._outcomes.overdue(now):
             why = "the task did not stop after its cancellation"
             reason = KillReason(number=number, status=Status.CANCELLED, why=why)
-            supervisor.runners[number_of_runner].kill(reason)
+            supervisor.runners[runner_number].kill(reason)
         if now >= self._gauges_s:
             self._gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
             share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
@@ -270,22 +270,22 @@ class OwnerThread:
                 except UNSENDABLE as error:
                     self._outcomes.unsendable(runner.number, number, str(error), now)
 
-    def _start(self, wanted: Start, now: float) -> None:
+    def _start(self, start: Start, now: float) -> None:
         if self.commands.stop_s is not None:
             return
         try:
-            self.supervisor.start(wanted, now)
+            self.supervisor.start(start, now)
         except OSError as error:
             why = f"a runner could not be started: {error}"
             log.warning(why)
-            self.scheduler.gone(wanted.runner, now, early=True, why=why)
-            self._not_started(wanted.source, why)
+            self.scheduler.gone(start.runner, now, early=True, why=why)
+            self._start_failed(start.source, why)
 
-    def _not_started(self, source: Source, why: str) -> None:
+    def _start_failed(self, source: Source, why: str) -> None:
         self.sources.failed(source, why, time.monotonic())
-        self._see_whether_up(why)
+        self._check_startup(why)
 
-    def _see_whether_up(self, why: str | None = None) -> None:
+    def _check_startup(self, why: str | None = None) -> None:
         if not self.is_up.is_set() and self.versions.is_settled:
             if not self.versions.is_any_ready:
                 self.failure = why
@@ -304,9 +304,9 @@ class OwnerThread:
             else:
                 self.dispatch.receive(runner, message, now)
                 if isinstance(message, WorkerReady):
-                    self._see_whether_up()
+                    self._check_startup()
 
-    def _forget(self, runner: Runner, now: float) -> None:
+    def _handle_exit(self, runner: Runner, now: float) -> None:
         """Settle the tasks of a runner that has exited. All its messages must have been dispatched."""
         numbers = self.scheduler.numbers(runner.number)
         verdicts = runner.settle(numbers)
@@ -324,10 +324,10 @@ class OwnerThread:
         else:
             killed = "" if runner.killed is None else f": {runner.killed.why}"
             early = f"a worker ended before it was ready ({how}){killed}"
-            self._not_started(runner.source, runner.refusal or early)
+            self._start_failed(runner.source, runner.refusal or early)
             log.warning("runner %d failed to start: %s%s", runner.number, why, killed)
 
-    def _tell_deaths(self) -> None:
+    def _forward_deaths(self) -> None:
         """Send each recorded death to a ready worker of the same source, for its `@on_failure` hooks.
 
         Deaths are kept while their source has no ready worker.
@@ -371,29 +371,29 @@ class OwnerThread:
         """Kill all runners, close the intake and give every task an outcome, even after an internal error."""
         if self.commands.stop_s is None:
             self.commands.stop_s = time.monotonic()
-        _surely(self._outcomes.stop)
-        deadline_s = time.monotonic() + GONE_S
+        _run_logged(self._outcomes.stop)
+        deadline_s = time.monotonic() + EXIT_WAIT_S
         for runner in tuple(self.supervisor.runners.values()):
             runner.kill(STOPPED)
         while self.supervisor.is_any_alive and time.monotonic() < deadline_s:
             self.supervisor.wait(ENDING_TICK_S, time.monotonic)
             now = time.monotonic()
             ended = self.supervisor.gone(now)
-            _surely(partial(self._dispatch_all, now))
+            _run_logged(partial(self._dispatch_all, now))
             for runner in ended:
-                _surely(partial(self._forget, runner, now))
+                _run_logged(partial(self._handle_exit, runner, now))
         now = time.monotonic()
         for runner in tuple(self.supervisor.runners.values()):
-            _surely(partial(self._forget, runner, now))
+            _run_logged(partial(self._handle_exit, runner, now))
         self._inbox.extend(self._intake.close())
         while self._inbox:
-            _surely(partial(self._accept, self._inbox.popleft(), now))
+            _run_logged(partial(self._accept, self._inbox.popleft(), now))
         self._report(is_last=True)
         if self._intake.held:
             log.error("%d tasks were left without an outcome", self._intake.held)
 
 
-def _surely(step: Callable[[], None]) -> None:
+def _run_logged(step: Callable[[], None]) -> None:
     """Run a shutdown step and log any exception, so that the remaining steps still run."""
     try:
         step()

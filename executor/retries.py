@@ -36,9 +36,11 @@ NAME_CHARS_MAX = 200
 DEATHS = 3  # attempts that may end in a worker crash, unless the policy has a rule for TaskDied
 OWN = ""  # name of the default rule
 LATER = "executor.errors.RetryLater"
-LATER_AT_ONCE, LATER_LEAST_S = 10, 1.0
-MISFIT = "executor.errors.WrongArguments"  # not a real class, because the handler was never called
-SHARED = "executor.errors.BatchFailed"  # not a real class either; it precedes the classes of the batch's error
+LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, the minimum delay applies
+LATER_DELAY_MIN_S = 1.0
+# Two names in `Fault.classes` that are not real classes.
+MISFIT = "executor.errors.WrongArguments"  # the arguments do not match the signature, so the handler was not called
+SHARED = "executor.errors.BatchFailed"  # a whole batch failed; the classes of its error follow
 SHARED_MAX = 2  # after this many failed batches a task runs alone
 FREE_RULES = frozenset({LATER, MISFIT, SHARED})  # attempts under these rules do not count as failures
 
@@ -60,9 +62,8 @@ def stored_name(name: str) -> str:
 
 
 _DIED = class_names(TaskDied)
-OF_DEATHS = frozenset(
-    {*_DIED, *(each.rpartition(".")[2] for each in _DIED)}
-)  # rules under which a worker crash can be counted
+# Names of the rules under which a worker crash can be counted.
+OF_DEATHS = frozenset({*_DIED, *(each.rpartition(".")[2] for each in _DIED)})
 _TIMED_OUT = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 
@@ -126,13 +127,15 @@ class Retry:
                 "`on` and `never` together"
             )
         rules: dict[str, Retry | None] = {}
-        for named, rule in self.on.items():
+        for exception, rule in self.on.items():
             if rule is not None and not isinstance(rule, Retry):
-                raise HandlerError(f"retry: on[{named!r}] is {rule!r}; expected a Retry, or None to disable retries")
+                raise HandlerError(
+                    f"retry: on[{exception!r}] is {rule!r}; expected a Retry, or None to disable retries"
+                )
             if rule is not None and (rule.on or rule.never):
-                raise HandlerError(f"retry: the rule for {named!r} has nested rules; move them to the outer Retry")
-            rules[_name(named)] = rule
-        never = tuple(sorted(_name(named) for named in self.never))
+                raise HandlerError(f"retry: the rule for {exception!r} has nested rules; move them to the outer Retry")
+            rules[_rule_name(exception)] = rule
+        never = tuple(sorted(_rule_name(exception) for exception in self.never))
         if both := sorted(set(rules) & set(never)):
             raise HandlerError(f"retry: {', '.join(both)} appears in both `on` and `never`; remove it from one of them")
         object.__setattr__(self, "on", rules)
@@ -181,12 +184,12 @@ class Retry:
             raise HandlerError(f"a worker sent an invalid retry policy: {fields!r:.500}") from None
 
 
-def _name(named: object) -> str:
-    if isinstance(named, type) and issubclass(named, BaseException):
-        return class_names(named)[0] if class_names(named) else named.__name__
-    if isinstance(named, str) and named:
-        return stored_name(named)
-    raise HandlerError(f"retry: {named!r} is not an exception class or the name of one")
+def _rule_name(exception: object) -> str:
+    if isinstance(exception, type) and issubclass(exception, BaseException):
+        return class_names(exception)[0] if class_names(exception) else exception.__name__
+    if isinstance(exception, str) and exception:
+        return stored_name(exception)
+    raise HandlerError(f"retry: {exception!r} is not an exception class or the name of one")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -213,7 +216,7 @@ class GiveUp:
     why: str = ""
 
 
-MISFIT_WAITS = Retry(max_attempts=65, base_s=1.0, cap_s=60.0)  # an hour
+MISFIT_POLICY = Retry(max_attempts=65, base_s=1.0, cap_s=60.0)  # about an hour in total
 
 
 def fault_of(outcome: Outcome) -> Fault:
@@ -265,16 +268,16 @@ def decide(
         return Again(after_s=0.0, rule=SHARED)
     if MISFIT in fault.classes[:1]:
         count = failures.get(MISFIT, 0) + 1
-        if count >= MISFIT_WAITS.max_attempts:
+        if count >= MISFIT_POLICY.max_attempts:
             return GiveUp(why="for an hour, no node had a version of the handler that accepts these arguments")
-        return Again(after_s=ceiling_s(MISFIT_WAITS, count), rule=MISFIT)
+        return Again(after_s=ceiling_s(MISFIT_POLICY, count), rule=MISFIT)
     if policy is None:
         return GiveUp(why="" if fault.after_s is None else "the handler has retry=None")
     name, rule = policy.rule(fault.classes)
     if rule is None:
         return GiveUp(why=f"{name} is never retried")
     if fault.after_s is not None and name == OWN:
-        return _later(fault.after_s, failures.get(LATER, 0) + 1)
+        return _decide_retry_later(fault.after_s, failures.get(LATER, 0) + 1)
     count = failures.get(name, 0) + 1
     if count >= rule.max_attempts:
         return GiveUp(why="" if count == 1 else f"{count} attempts failed" + (f" with {name}" if name else ""))
@@ -283,12 +286,12 @@ def decide(
     return Again(after_s=random() * ceiling_s(rule, count), rule=name)
 
 
-def _later(after_s: float, count: int) -> Again | GiveUp:
+def _decide_retry_later(after_s: float, count: int) -> Again | GiveUp:
     """Handle `RetryLater`. Repeated requests get a minimum delay, so that they cannot keep a worker busy."""
     if count >= ATTEMPTS_MAX:
         return GiveUp(why=f"the handler raised RetryLater {count:,} times")
-    least_s = 0.0 if count <= LATER_AT_ONCE else LATER_LEAST_S
-    return Again(after_s=min(max(least_s, after_s), AFTER_MAX_S), rule=LATER)
+    delay_min_s = 0.0 if count <= LATER_IMMEDIATE_MAX else LATER_DELAY_MIN_S
+    return Again(after_s=min(max(delay_min_s, after_s), AFTER_MAX_S), rule=LATER)
 
 
 def ceiling_s(rule: Retry, failures: int) -> float:

@@ -39,33 +39,33 @@ class SubmittedFunction:
 
 def locate(function: Callable[..., Any]) -> SubmittedFunction:
     """Return the importable location of a function. Raises `HandlerError` if another process could not import it."""
-    place = getattr(function, "__qualname__", None)
+    qualname = getattr(function, "__qualname__", None)
     module = getattr(function, "__module__", None)
-    if not callable(function) or not isinstance(place, str) or not isinstance(module, str):
+    if not callable(function) or not isinstance(qualname, str) or not isinstance(module, str):
         raise HandlerError(
             f"{function!r} cannot be submitted: it has no name that a worker process could import; define a "
             "function at the top level of a module"
         )
-    if "<lambda>" in place or "<locals>" in place:
+    if "<lambda>" in qualname or "<locals>" in qualname:
         raise HandlerError(
-            f"{module}.{place} cannot be submitted: it is a lambda or a nested function; define it with def at "
+            f"{module}.{qualname} cannot be submitted: it is a lambda or a nested function; define it with def at "
             "the top level of its module"
         )
     if module == SCRIPT_MODULE:
         raise HandlerError(
-            f"{place} cannot be submitted while a worker process is importing its script; put the script's main "
+            f"{qualname} cannot be submitted while a worker process is importing its script; put the script's main "
             'code under if __name__ == "__main__"'
         )
     found: Any = sys.modules.get(module)
-    for part in place.split("."):
+    for part in qualname.split("."):
         found = getattr(found, part, None)
     if found is not function:
         raise HandlerError(
-            f"{module}.{place} cannot be submitted: that name refers to a different object, {found!r:.60}; submit "
+            f"{module}.{qualname} cannot be submitted: that name refers to a different object, {found!r:.60}; submit "
             "a function that can be imported by its own name"
         )
-    module, file = _importable(module, place)
-    name = f"{module}:{place}"
+    module, file = _importable(module, qualname)
+    name = f"{module}:{qualname}"
     for known in RunnableHandlers().values():
         if known.function is function:
             return SubmittedFunction(
@@ -75,7 +75,8 @@ def locate(function: Callable[..., Any]) -> SubmittedFunction:
     return SubmittedFunction(name=name, module=module, file=file, declaration=declaration)
 
 
-def _importable(module: str, place: str) -> tuple[str, str | None]:
+def _importable(module: str, qualname: str) -> tuple[str, str | None]:
+    """Return the name under which a worker imports `module`, and its path if it is the main script."""
     if module != "__main__":
         return module, None
     main = sys.modules["__main__"]
@@ -85,7 +86,7 @@ def _importable(module: str, place: str) -> tuple[str, str | None]:
     file = getattr(main, "__file__", None)
     if file is None:
         raise HandlerError(
-            f"{place} cannot be submitted: it was defined in an interactive session, so worker processes cannot "
+            f"{qualname} cannot be submitted: it was defined in an interactive session, so worker processes cannot "
             "import it; move it to a file"
         )
     return "__main__", str(file)
@@ -109,7 +110,7 @@ class TaskFuture(Future[Any]):
 
     def __init__(self, cancel: Callable[[], bool]) -> None:
         super().__init__()
-        self._ask_to_cancel = cancel
+        self._request_cancel = cancel
 
     def cancel(self) -> bool:
         """Remove the task from the queue, or interrupt it if it is running.
@@ -122,7 +123,7 @@ class TaskFuture(Future[Any]):
         """
         if self.done():
             return self.cancelled()
-        return self._ask_to_cancel()
+        return self._request_cancel()
 
     def conclude(self, outcome: Outcome) -> None:
         """Complete the future. Only the executor calls this method.

@@ -1,4 +1,7 @@
-"""Runs submitted functions as tasks with negative `seq` numbers, and passes their outcomes to futures (shell)."""
+"""Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future (shell).
+
+These tasks get negative `seq` numbers, which tells them apart from the tasks that were passed to `Executor.offer`.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from quorate.executor.retries import is_shared
 from quorate.executor.submission import SubmittedFunction, TaskFuture, locate
 from quorate.executor.task import Outcome, Status, Task
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 class SubmittedRuns:
@@ -42,7 +45,7 @@ class SubmittedRuns:
         cancel: Callable[[int], bool],
     ) -> None:
         self._intake, self._handlers, self._guarantee = intake, handlers, guarantee
-        self._add, self._cancel = add, cancel
+        self._register, self._cancel = add, cancel
         self._seqs = itertools.count(-1, -1)  # offered tasks use non-negative numbers
         self._functions: dict[Callable[..., Any], SubmittedFunction] = {}
         self._futures: dict[int, tuple[TaskFuture, Task]] = {}
@@ -54,11 +57,11 @@ class SubmittedRuns:
     def submit(
         self,
         function: Callable[..., Any],
-        found: SubmittedFunction,
+        located: SubmittedFunction,
         args: Sequence[object],
         kwargs: Mapping[str, object],
     ) -> TaskFuture:
-        name = self._name(function, found)
+        name = self._handler_name(function, located)
         seq = next(self._seqs)
         future = TaskFuture(partial(self._cancel_run, seq))
         task = Task(seq=seq, key=-seq, attempt=1, handler=name, arguments=encode_arguments(args, kwargs))
@@ -76,49 +79,49 @@ class SubmittedRuns:
         except ExecutorStopped:
             return False
 
-    def _name(self, function: Callable[..., Any], found: SubmittedFunction) -> str:
+    def _handler_name(self, function: Callable[..., Any], located: SubmittedFunction) -> str:
         """Return the function's handler name if runners have loaded it. Otherwise register it under its own name."""
         if function not in self._functions:
             for name, known in RunnableHandlers().items():
                 if known.function is function and name in self._handlers:
                     return name
-            self._add(found)  # must happen before another thread can find it in `_functions` and offer a task
-            self._functions[function] = found
-        return found.name
+            self._register(located)  # must happen before another thread can find it in `_functions` and offer a task
+            self._functions[function] = located
+        return located.name
 
     def wait(self) -> None:
         """Block until all submitted functions have finished or the executor has stopped."""
         # Wait on the futures, because the intake briefly does not count a lost task that is about to run again.
         while self._futures and self._intake.is_open:
-            wait([future for future, _ in tuple(self._futures.values())], LOOK_S)
+            wait([future for future, _ in tuple(self._futures.values())], POLL_S)
 
     # On the owner thread.
 
-    def sort(self, outcomes: list[Outcome]) -> list[Outcome]:
+    def route_outcomes(self, outcomes: list[Outcome]) -> list[Outcome]:
         """Pass the outcomes of submitted functions to their futures, and return the other outcomes."""
         if self._futures:
-            again = [self._conclude(outcome) for outcome in outcomes if outcome.seq < 0]
+            retries = [self._complete(outcome) for outcome in outcomes if outcome.seq < 0]
             outcomes = [outcome for outcome in outcomes if outcome.seq >= 0]
-            self._intake.offer_again([task for task in again if task is not None])
+            self._intake.offer_again([task for task in retries if task is not None])
         return outcomes
 
-    def sort_done(self, seqs: list[int]) -> list[int]:
-        """Do the same as `sort` for the `seq` numbers of tasks that returned `None`."""
+    def route_done(self, seqs: list[int]) -> list[int]:
+        """Do the same as `route_outcomes` for the `seq` numbers of tasks that returned `None`."""
         if self._futures:
-            self.sort([Outcome(seq, -seq, Status.DONE) for seq in seqs if seq < 0])
+            self.route_outcomes([Outcome(seq, -seq, Status.DONE) for seq in seqs if seq < 0])
             seqs = [seq for seq in seqs if seq >= 0]
         return seqs
 
-    def _conclude(self, outcome: Outcome) -> Task | None:
+    def _complete(self, outcome: Outcome) -> Task | None:
         """Complete the outcome's future, or return its task if that must run again."""
         future, task = self._futures[outcome.seq]
         if self._intake.is_open and self._may_repeat(task):
             if outcome.status is Status.LOST:
                 return task
             if outcome.fault is not None and is_shared(outcome.fault):
-                again = task._replace(attempt=task.attempt + 1)  # which puts it into a smaller batch
-                self._futures[outcome.seq] = future, again
-                return again
+                retry = task._replace(attempt=task.attempt + 1)  # which puts it into a smaller batch
+                self._futures[outcome.seq] = future, retry
+                return retry
         del self._futures[outcome.seq]
         future.conclude(outcome)
         return None

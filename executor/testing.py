@@ -113,7 +113,7 @@ def run(
     limit_s = timeout_s if timeout_s is not None else call.timeout_s
     capture, meter = Capture(), Meter(is_alone=True)
     try:
-        with _kept(capture):
+        with _capturing_output(capture):
             meter.begin()
             try:
                 value = call_here(call, call.function, limit_s, positional, named)
@@ -197,7 +197,7 @@ def _registered(function: Callable[..., Any]) -> RegisteredHandler:
 
 
 @contextmanager
-def _kept(capture: Capture) -> Iterator[None]:
+def _capturing_output(capture: Capture) -> Iterator[None]:
     output = Output()
     output.everywhere = capture
     log = TaskLog(output)

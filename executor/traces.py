@@ -24,6 +24,7 @@ Attributes = Mapping[str, str | int]
 
 
 def is_loaded() -> bool:
+    """Return whether the program has imported OpenTelemetry."""
     return _API in sys.modules
 
 
@@ -55,9 +56,9 @@ def submit_span(handler: str, attributes: Attributes) -> Iterator[Span]:
     span = trace.get_tracer("quorate").start_span(
         f"submit {handler}".rstrip(),
         kind=trace.SpanKind.PRODUCER,
-        attributes={**_common("submit", "send", handler), **attributes},
+        attributes={**_messaging_attributes("submit", "send", handler), **attributes},
     )
-    with _inside(span):
+    with _activate(span):
         yield span
 
 
@@ -74,14 +75,14 @@ def run_span(operation: str, handler: str, traceparent: str, attributes: Attribu
         f"{operation} {handler}",
         context,
         kind=trace.SpanKind.CONSUMER,
-        attributes={**_common(operation, "process", handler), **attributes},
+        attributes={**_messaging_attributes(operation, "process", handler), **attributes},
         links=[trace.Link(submitted)],
     )
-    with _inside(span):
+    with _activate(span):
         yield span
 
 
-def _common(operation: str, kind: str, handler: str) -> dict[str, str | int]:
+def _messaging_attributes(operation: str, kind: str, handler: str) -> dict[str, str | int]:
     destination = {"messaging.destination.name": handler} if handler else {}
     return {
         "messaging.system": "quorate",
@@ -92,7 +93,7 @@ def _common(operation: str, kind: str, handler: str) -> dict[str, str | int]:
 
 
 @contextmanager
-def _inside(span: Span) -> Iterator[None]:
+def _activate(span: Span) -> Iterator[None]:
     """Activate a span and record any `BaseException`. OpenTelemetry alone would miss `TimeLimitExceeded`."""
     from opentelemetry import trace
 
@@ -109,6 +110,7 @@ def _inside(span: Span) -> Iterator[None]:
 
 
 def fail(span: Span, kind: str, text: str = "") -> None:
+    """Mark a span as failed with the error type `kind`."""
     from opentelemetry.trace import StatusCode
 
     span.set_attribute("error.type", kind)

@@ -10,22 +10,23 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-_here = threading.local()
+_thread_state = threading.local()
 
 
-def tell_waiting_by(tell: Callable[[bool], None]) -> None:
+def tell_waiting_by(listener: Callable[[bool], None]) -> None:
     """Register a callback for this handler thread. It receives `True` when a wait starts and `False` when it ends."""
-    _here.tell = tell
+    _thread_state.listener = listener
 
 
 @contextmanager
 def waiting_for_tasks() -> Iterator[None]:
-    tell: Callable[[bool], None] | None = getattr(_here, "tell", None)
-    if tell is None:
+    """Notify this thread's listener, if it has one, that the `with` block waits for other tasks."""
+    listener: Callable[[bool], None] | None = getattr(_thread_state, "listener", None)
+    if listener is None:
         yield
         return
-    tell(True)
+    listener(True)
     try:
         yield
     finally:
-        tell(False)
+        listener(False)

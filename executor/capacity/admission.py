@@ -1,4 +1,8 @@
-"""`Capacity`: how many more tasks the executor could start now, for callers that keep the backlog themselves.
+"""Admission control: `Capacity` says how many more tasks the executor could start now.
+
+A node keeps its backlog outside the executor, and asks `Capacity` for the *room* of a handler: the number of its tasks
+to pass on. A task is short, long or *unknown* (not measured yet). Some slots, the *reserve*, are kept for short tasks;
+an unknown task that runs there is a *probe*. `snapshot.py` defines the inputs and the unit of *load*.
 
 The rules mirror those by which `scheduling/sender.py` gives out slots, so that an admitted task does not wait for long.
 Nothing is computed until the first question, and then only for the handlers that are asked about or have queued tasks.
@@ -24,7 +28,7 @@ _SHARED_LONG = "long tasks in processes"
 
 @dataclass(slots=True)
 class _PoolUse:
-    """What occupies a pool, including tasks that have not started."""
+    """What occupies a pool, including tasks that have not started. `long` and `unknown` count tasks."""
 
     state: PoolState
     long: int
@@ -42,15 +46,15 @@ class Capacity:
 
     __slots__ = (
         "_batched",
-        "_find",
+        "_find_profile",
         "_loads",
         "_pools",
         "_profiles",
         "_shared_long",
         "_snapshot",
-        "_starts",
-        "_total",
-        "_unseen",
+        "_tokens_used",
+        "_total_room",
+        "_uncounted",
     )
 
     def __init__(
@@ -60,12 +64,12 @@ class Capacity:
         offered: Iterable[tuple[Work, int]] = (),
         total: int = 1 << 30,
     ) -> None:
-        self._snapshot, self._find, self._total = snapshot, find, total
-        self._unseen = [*snapshot.queued, *offered]
+        self._snapshot, self._find_profile, self._total_room = snapshot, find, total
+        self._uncounted = [*snapshot.queued, *offered]
         self._profiles: dict[Work, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
         self._loads: dict[Hashable, int] = {}  # in addition to those of the snapshot
-        self._starts: dict[str, int] = {}  # taken from the rate buckets
+        self._tokens_used: dict[str, int] = {}  # taken from the rate buckets
         self._batched: dict[Work, int] = {}  # tasks in the batches that have been counted
         self._shared_long = 0  # long tasks for processes that have not started
 
@@ -83,18 +87,18 @@ class Capacity:
         profile = self._profile(handler, kind)
         if profile.is_blocked or not self._snapshot.is_accepting or profile.work in self._snapshot.isolated:
             return 0
-        if self._unseen:
-            self._count_unseen()
-        load, pool = _load(profile), self._pool(profile)
+        if self._uncounted:
+            self._update_counts()
+        load, pool = _task_load(profile), self._pool(profile)
         if profile.lane.is_long:
             room = self._long_room(pool)
         elif profile.is_unknown:
             room = self._unknown_room(pool, profile.work)
         else:
             free = (pool.state.slots - pool.long - pool.unknown) * SLOT - pool.short_load
-            room = -(-free // load)
+            room = -(-free // load)  # rounded up
         queued_max = STARTING_TASKS_MAX if pool.state.is_starting else QUEUE_TASKS_MAX
-        room = self._within_limits(profile, load, min(room, queued_max - pool.queued, self._total))
+        room = self._within_limits(profile, load, min(room, queued_max - pool.queued, self._total_room))
         return self._batch_room(profile, room) if profile.batch_size else room
 
     def reserve(self, handler: str, kind: str, count: int) -> None:
@@ -106,8 +110,8 @@ class Capacity:
             count: Number of tasks.
         """
         if count > 0:
-            self._total -= count
-            self._unseen.append(((handler, kind), count))
+            self._total_room -= count
+            self._uncounted.append(((handler, kind), count))
 
     def mean_s(self, handler: str, kind: str = "") -> float:
         """Return the expected run time of a task in seconds. It is a guess if nothing is measured, and never 0.
@@ -148,7 +152,7 @@ class Capacity:
     def _profile(self, handler: str, kind: str) -> Profile:
         profile = self._profiles.get((handler, kind))
         if profile is None:
-            profile = self._profiles[handler, kind] = self._find(handler, kind)
+            profile = self._profiles[handler, kind] = self._find_profile(handler, kind)
         return profile
 
     def _pool(self, profile: Profile) -> _PoolUse:
@@ -160,33 +164,35 @@ class Capacity:
         return pool
 
     def _long_room(self, pool: _PoolUse) -> int:
+        """Return how many more long tasks fit outside the reserve."""
         state = pool.state
-        taken = pool.long + pool.unknown
-        room = state.long_slots - taken
+        occupied = pool.long + pool.unknown
+        room = state.long_slots - occupied
         if state.is_shared:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
             # Every source may run one long task. It is admitted last, or it could take a slot promised to another.
-            own = int(pool.long == 0 and self._shared_long == 0)
-            room = min(room, max(own, state.long_slots - running - self._shared_long))
+            guaranteed = int(pool.long == 0 and self._shared_long == 0)
+            room = min(room, max(guaranteed, state.long_slots - running - self._shared_long))
         # However much short work there is, one long task runs.
-        beside_short = max(int(pool.long == 0), state.slots - taken - (pool.short_load + SLOT // 2) // SLOT)
-        return min(room, beside_short, state.slots - taken)
+        left_by_short = max(int(pool.long == 0), state.slots - occupied - (pool.short_load + SLOT // 2) // SLOT)
+        return min(room, left_by_short, state.slots - occupied)
 
     def _unknown_room(self, pool: _PoolUse, work: Work) -> int:
+        """Return how many more unknown tasks fit outside the reserve, or else 1 if a probe may run in it."""
         state = pool.state
-        taken = pool.long + pool.unknown
-        room = state.long_slots - taken
+        occupied = pool.long + pool.unknown
+        room = state.long_slots - occupied
         # A probe is admitted last too, or it could start outside the reserve, in a slot promised to another task.
-        if room <= 0 and taken == state.long + state.unknown and not self._load_of(work):
+        if room <= 0 and occupied == state.long + state.unknown and not self._current_load(work):
             room = int(pool.unknown - max(0, state.long_slots - pool.long) < state.probes)
-        return min(room, state.slots - taken)
+        return min(room, state.slots - occupied)
 
     def _batch_room(self, profile: Profile, calls: int) -> int:
         """Return how many tasks fit into `calls` more batches and into the last one that has been counted."""
         size, counted = profile.batch_size, self._batched.get(profile.work)
-        calls = min(calls, max(0, self._total - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
-        rest = -self._snapshot.gathering.get(profile.work, 0) if counted is None else -counted % size
-        return max(0, min(calls * size + rest, self._total))
+        calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
+        last_batch_room = -self._snapshot.gathering.get(profile.work, 0) if counted is None else -counted % size
+        return max(0, min(calls * size + last_batch_room, self._total_room))
 
     def _count_calls(self, profile: Profile, tasks: int) -> int:
         """Add tasks to a batch handler's batches, and return the number of additional calls.
@@ -197,31 +203,31 @@ class Capacity:
         after = self._batched[profile.work] = (before or self._snapshot.gathering.get(profile.work, 0)) + tasks
         return math.ceil(after / size) - math.ceil(before / size)
 
-    def _load_of(self, key: Hashable) -> int:
+    def _current_load(self, key: Hashable) -> int:
         return self._snapshot.loads.get(key, 0) + self._loads.get(key, 0)
 
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
         for key, limit in profile.limits:
-            count = min(count, -((self._load_of(key) - limit * SLOT) // load))
+            count = min(count, -((self._current_load(key) - limit * SLOT) // load))
         if profile.burst is not None:
             handler = profile.work[0]
-            count = min(count, self._snapshot.starts.get(handler, profile.burst) - self._starts.get(handler, 0))
+            count = min(count, self._snapshot.starts.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
         return max(0, count)
 
-    def _count_unseen(self) -> None:
+    def _update_counts(self) -> None:
         """Count queued, offered and reserved tasks. Those that a limit holds back take no room from other handlers."""
-        unseen, self._unseen = self._unseen, []
-        for (handler, kind), count in unseen:
+        uncounted, self._uncounted = self._uncounted, []
+        for (handler, kind), count in uncounted:
             profile = self._profile(handler, kind)
             if profile.is_blocked:
                 continue
-            load, pool = _load(profile), self._pool(profile)
+            load, pool = _task_load(profile), self._pool(profile)
             runs = self._count_calls(profile, count) if profile.batch_size else count
             runnable = self._within_limits(profile, load, runs)
             for key in (handler, profile.work, (profile.lane,)):
                 self._loads[key] = self._loads.get(key, 0) + runnable * load
-            self._starts[handler] = self._starts.get(handler, 0) + runnable
+            self._tokens_used[handler] = self._tokens_used.get(handler, 0) + runnable
             pool.queued += runnable
             if profile.lane.is_long:
                 pool.long += runnable
@@ -232,5 +238,6 @@ class Capacity:
                 pool.short_load += runnable * load
 
 
-def _load(profile: Profile) -> int:
+def _task_load(profile: Profile) -> int:
+    """Return the load of one task: a whole slot, unless the task is known to be short."""
     return SLOT if profile.is_unknown or profile.lane.is_long or profile.batch_size else short_load(profile.mean_s)

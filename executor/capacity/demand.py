@@ -1,4 +1,4 @@
-"""Computes backpressure: how many more tasks a lane wants, based on seconds of queued work.
+"""Computes backpressure for `Executor.room`: how many more tasks a lane wants, based on seconds of queued work.
 
 room = Q - queued, where Q = clamp(slots x BUFFER_S / mean, slots, QUEUE_TASKS_MAX). That is just enough to last until
 more tasks can be fetched. A longer queue would hold tasks that another node cannot take and that unfetched tasks cannot

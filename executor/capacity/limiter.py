@@ -15,7 +15,7 @@ LIMIT_FIRST = 16.0
 LIMIT_MIN = 4.0
 LIMIT_MAX = 4_096.0
 LOCAL_S = 0.0001
-QUEUE = 4.0  # calls that may queue at the remote service; without them the limit could never rise
+QUEUE_ALLOWANCE = 4.0  # calls that may queue at the remote service; without them the limit could never rise
 TOLERANCE = 1.5
 SMOOTHING = 0.2
 WINDOW_S = 1.0
@@ -30,10 +30,10 @@ class Limiter:
 
     def __init__(self) -> None:
         self._value = LIMIT_FIRST
-        self._is_starting = True
+        self._is_slow_start = True
         self._is_local = False
         self._long_s = 0.0
-        self._since_s: float | None = None
+        self._window_start_s: float | None = None
         self._total_s = 0.0
         self._count = 0
         self._peak = 0
@@ -48,21 +48,21 @@ class Limiter:
 
         Return the reason if the limit has changed, otherwise `None`.
         """
-        if self._since_s is None:
-            self._since_s = now
+        if self._window_start_s is None:
+            self._window_start_s = now
         self._total_s += wall_s
         self._count += count
         self._peak = max(self._peak, running)
-        window_s = WINDOW_START_S if self._is_starting else WINDOW_S
-        if self._count < WINDOW_TASKS or now - self._since_s < window_s:
+        window_s = WINDOW_START_S if self._is_slow_start else WINDOW_S
+        if self._count < WINDOW_TASKS or now - self._window_start_s < window_s:
             return None
         short_s, peak = self._total_s / self._count, self._peak
-        self._since_s, self._total_s, self._count, self._peak = now, 0.0, 0, 0
+        self._window_start_s, self._total_s, self._count, self._peak = now, 0.0, 0, 0
         return self._end_window(max(short_s, 1e-9), peak)
 
     def timed_out(self) -> str:
         """Halve the limit after a timeout, and return the reason."""
-        self._is_starting = False
+        self._is_slow_start = False
         before = self.limit
         self._value = max(LIMIT_MIN, self._value / 2)
         return f"{before} -> {self.limit}: a task timed out"
@@ -87,11 +87,11 @@ class Limiter:
         if peak < self._value / 2:
             return None
         before = self.limit
-        if self._is_starting and gradient == 1.0:
+        if self._is_slow_start and gradient == 1.0:
             self._value *= 2
         else:
-            self._is_starting = False
-            self._value += SMOOTHING * (self._value * gradient + QUEUE - self._value)
+            self._is_slow_start = False
+            self._value += SMOOTHING * (self._value * gradient + QUEUE_ALLOWANCE - self._value)
         self._value = min(max(self._value, LIMIT_MIN), LIMIT_MAX)
         if self.limit == before:
             return None

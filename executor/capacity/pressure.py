@@ -15,7 +15,7 @@ CPU_PRESSURE_LOW = 20.0
 LAG_S_MAX = 0.02  # p99 lag of the executor's thread, which delays every task
 LAGS_KEPT = 200
 TURN_S = 0.05  # the expected interval between turns of the executor's thread
-CALM_S = 30.0
+CALM_S = 30.0  # time between closing two slots, and time of low pressure before one is reopened
 LONG_MIN = 2  # CPU pressure never reduces the slots for long tasks below this
 
 
@@ -27,20 +27,20 @@ class Pressure:
         self.memory_share = 0.0
         self.squeezed = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
-        self._turned_s: float | None = None
-        self._counted_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
+        self._last_turn_s: float | None = None
+        self._last_lag_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
         self._calm_since_s: float | None = None
         self._changed_s = 0.0
 
     def turned(self, now: float, *, is_busy: bool) -> None:
         """Record a turn of the executor's thread. While it is busy, any interval beyond `TURN_S` counts as lag."""
-        if self._turned_s is not None and now - self._turned_s >= TURN_S:
-            self._lags_s.append(now - self._turned_s - TURN_S)
-            self._counted_s = now
-        elif now - self._counted_s >= TURN_S:
+        if self._last_turn_s is not None and now - self._last_turn_s >= TURN_S:
+            self._lags_s.append(now - self._last_turn_s - TURN_S)
+            self._last_lag_s = now
+        elif now - self._last_lag_s >= TURN_S:
             self._lags_s.append(0.0)
-            self._counted_s = now
-        self._turned_s = now if is_busy else None
+            self._last_lag_s = now
+        self._last_turn_s = now if is_busy else None
 
     @property
     def lag_s(self) -> float:
@@ -52,15 +52,15 @@ class Pressure:
     def gauges(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
         """Apply new measurements, and return `(decision, reason)` for each change."""
         changes: list[tuple[str, str]] = []
-        was, self.memory_share = self.is_short_of_memory, memory_share
-        self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was else MEMORY_SHARE_MAX)
-        if was != self.is_short_of_memory:
-            decision = "stop accepting tasks and adding slots" if not was else "resume accepting tasks"
+        was_short, self.memory_share = self.is_short_of_memory, memory_share
+        self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was_short else MEMORY_SHARE_MAX)
+        if was_short != self.is_short_of_memory:
+            decision = "stop accepting tasks and adding slots" if not was_short else "resume accepting tasks"
             changes.append((decision, f"memory in use: {memory_share:.0%} of the limit"))
-        changes += self._squeeze(cpu_pressure, long_slots, now)
+        changes += self._adjust_long_slots(cpu_pressure, long_slots, now)
         return changes
 
-    def _squeeze(self, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
+    def _adjust_long_slots(self, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
         if cpu_pressure >= CPU_PRESSURE_LOW:
             self._calm_since_s = None
         elif self._calm_since_s is None:

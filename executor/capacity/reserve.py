@@ -1,4 +1,4 @@
-"""Computes R, the number of slots out of W that are reserved for short tasks.
+"""Computes the reserve: R, the number of a pool's W worker slots that only short tasks may use.
 
     R = max(1, floor(r_s), min(ceil(r_s + sqrt(r_s)), W - ceil(r_l / 0.9)))      and at most W - 1
 
@@ -12,7 +12,7 @@ import math
 
 WINDOW_S = 5.0
 LONG_LOAD_MAX = 0.9  # maximum utilization of the slots for long tasks; above it, waits grow steeply
-NEW_WEIGHT = 0.5
+NEW_WEIGHT = 0.5  # weight of the latest window in the arrival rates
 
 
 def reserve(*, slots: int, short: float, long: float) -> int:
@@ -43,12 +43,12 @@ class Arrivals:
         if self._since_s is None:
             self._since_s = now
             return False
-        past_s = now - self._since_s
-        if past_s < WINDOW_S:
+        elapsed_s = now - self._since_s
+        if elapsed_s < WINDOW_S:
             return False
         weight = 1.0 if self.short == self.long == 0.0 else NEW_WEIGHT
-        self.short += weight * (self._short_s / past_s - self.short)
-        self.long += weight * (self._long_s / past_s - self.long)
+        self.short += weight * (self._short_s / elapsed_s - self.short)
+        self.long += weight * (self._long_s / elapsed_s - self.long)
         self._short_s = self._long_s = 0.0
         self._since_s = now
         return True

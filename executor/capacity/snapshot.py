@@ -1,4 +1,4 @@
-"""The values from which `Capacity` is computed, and the unit in which it counts work.
+"""The scheduler state from which `Capacity` (`admission.py`) is computed, and the unit in which it counts work.
 
 Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so
 that a full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so their sums never
@@ -79,17 +79,17 @@ class PoolState(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """What the executor held at the end of one turn. It is never modified, so any thread may read it.
+    """What the executor held at the end of one turn of its loop. It is immutable, so any thread may read it.
 
     Attributes:
         pools: The pools that are in use.
         loads: Load of the tasks in runners, by handler, `Work` and `(lane,)`. By pool, the load of short tasks only.
-        queued: Number of queued tasks of each work that has any.
-        isolated: Works with queued tasks that must run alone, in another pool than the one in their profile.
+        queued: Number of queued tasks for each `Work` that has any.
+        isolated: Each `Work` with queued tasks that must run alone, in another pool than the one in their profile.
         starts: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
-        gathering: Number of tasks of each work that wait for their batch to fill. They are not in `queued`.
+        gathering: Number of tasks of each `Work` that wait for their batch to fill. They are not in `queued`.
     """
 
     pools: Mapping[Hashable, PoolState] = {}

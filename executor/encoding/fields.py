@@ -18,57 +18,57 @@ T = TypeVar("T")
 
 
 @cache
-def _types(kind: Any) -> dict[str, Any]:
+def _field_types(cls: Any) -> dict[str, Any]:
     """Return the types of the serialized fields, by name."""
-    hints = get_type_hints(kind)
-    return {each.name: hints[each.name] for each in fields(kind) if not each.metadata.get("is_local")}
+    hints = get_type_hints(cls)
+    return {each.name: hints[each.name] for each in fields(cls) if not each.metadata.get("is_local")}
 
 
 def to_fields(value: object) -> list[object]:
     """Return the field values of a dataclass as a plain list."""
-    kind: Any = type(value)
-    return [_plain(getattr(value, name)) for name in _types(kind)]
+    cls: Any = type(value)
+    return [_to_plain(getattr(value, name)) for name in _field_types(cls)]
 
 
-def _plain(value: object) -> object:
+def _to_plain(value: object) -> object:
     match value:
         case Enum():
             return value.value
         case Mapping():
-            return [[name, _plain(each)] for name, each in value.items()]
+            return [[name, _to_plain(each)] for name, each in value.items()]
         case tuple() | list():
-            return [_plain(each) for each in value]
+            return [_to_plain(each) for each in value]
     return to_fields(value) if is_dataclass(value) else value
 
 
-def from_fields(kind: type[T], values: object) -> T:
+def from_fields(cls: type[T], values: object) -> T:
     """Rebuild a dataclass. Invalid values raise `TypeError`, `ValueError` or an error from its constructor."""
-    wanted: Any = kind
-    types = _types(wanted)
+    untyped_cls: Any = cls
+    types = _field_types(untyped_cls)
     if not isinstance(values, list):
         raise TypeError(f"{values!r:.200} is not a list")
-    return kind(**{name: _read(types[name], value) for name, value in zip(types, values, strict=True)})
+    return cls(**{name: _from_plain(types[name], value) for name, value in zip(types, values, strict=True)})
 
 
-def _read(kind: Any, value: Any) -> Any:
-    origin, parts = get_origin(kind), get_args(kind)
+def _from_plain(cls: Any, value: Any) -> Any:
+    origin, parts = get_origin(cls), get_args(cls)
     if origin is None:
-        if is_dataclass(kind):
-            return from_fields(kind, value)  # type: ignore[arg-type]
-        if issubclass(kind, Enum):
-            return kind(value)
-        if type(value) is kind or (kind is float and type(value) is int):
+        if is_dataclass(cls):
+            return from_fields(cls, value)  # type: ignore[arg-type]
+        if issubclass(cls, Enum):
+            return cls(value)
+        if type(value) is cls or (cls is float and type(value) is int):
             return value
     elif origin is tuple and parts[-1] is not Ellipsis:
-        return tuple(_read(part, each) for part, each in zip(parts, value, strict=True))
+        return tuple(_from_plain(part, each) for part, each in zip(parts, value, strict=True))
     elif origin in (tuple, Sequence):
-        return tuple(_read(parts[0], each) for each in value)
+        return tuple(_from_plain(parts[0], each) for each in value)
     elif origin is Mapping:
-        return {name: _read(parts[1], each) for name, each in value}
+        return {name: _from_plain(parts[1], each) for name, each in value}
     elif origin is not type:  # a union
         if value is None and type(None) in parts:
             return None
         for part in parts:
             if part is not type(None) and get_origin(part) is not type:
-                return _read(part, value)
-    raise TypeError(f"{value!r:.200} is not of type {kind}")
+                return _from_plain(part, value)
+    raise TypeError(f"{value!r:.200} is not of type {cls}")

@@ -42,7 +42,7 @@ _STR = frozenset({str})
 _PLAIN = frozenset({type(None), bool, float, bytes})
 
 
-def _check(value: object, path: str, depth: int) -> None:
+def _check_types(value: object, path: str, depth: int) -> None:
     """Raises PayloadError for the first part of `value` that cannot be encoded."""
     kind = type(value)
     if kind in _PLAIN or kind is Decimal or kind is uuid.UUID or kind is date:
@@ -63,13 +63,13 @@ def _check(value: object, path: str, depth: int) -> None:
     elif isinstance(value, list | tuple) and kind in (list, tuple):
         for index, item in enumerate(value):
             if type(item) not in _PLAIN:
-                _check(item, f"{path}[{index}]", depth + 1)
+                _check_types(item, f"{path}[{index}]", depth + 1)
     elif isinstance(value, dict) and kind is dict:
         for name, item in value.items():
             if type(name) not in (str, int):
                 raise PayloadError(f"{path}: a dict key is a {type(name).__name__}; use str or int keys")
-            _check(name, f"{path} key {name!r}", depth + 1)
-            _check(item, f"{path}[{name!r:.100}]", depth + 1)  # the path is copied for every value below it
+            _check_types(name, f"{path} key {name!r}", depth + 1)
+            _check_types(item, f"{path}[{name!r:.100}]", depth + 1)  # the path is copied for every value below it
     else:
         raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
 
@@ -112,10 +112,10 @@ def _encode(value: object, path: str, typed: Sequence[int | str] = ()) -> bytes:
     """Encode a value. Raises `PayloadError` if it is too large; the caller has checked its types."""
     zones: list[str] = []
     data = msgpack.packb(value, default=partial(_to_ext, zones))
-    return _bounded(join_zones(data, encode_zones(zones, typed)) if zones or typed else data, path)
+    return _check_size(join_zones(data, encode_zones(zones, typed)) if zones or typed else data, path)
 
 
-def _bounded(data: bytes, path: str) -> bytes:
+def _check_size(data: bytes, path: str) -> bytes:
     if len(data) > PAYLOAD_BYTES_MAX:
         raise PayloadError(
             f"{path}: the encoded size is {len(data)} bytes, but the limit is {PAYLOAD_BYTES_MAX}; store the data "
@@ -160,19 +160,19 @@ def encode_value(value: object) -> bytes:
         PayloadError: The value contains an unsupported type, is nested more than 100 levels deep, or is too large.
     """
     if type(value) is Encoded:
-        return _bounded(value, "value")
+        return _check_size(value, "value")
     try:
-        _check(value, "value", 0)
+        _check_types(value, "value", 0)
     except PayloadError:
         value = nearest_value(value)
-        _check(value, "value", 0)
+        _check_types(value, "value", 0)
     return _encode(value, "value")
 
 
 def encode_lost(why: str) -> bytes:
     """Return a placeholder for a value that cannot be encoded. Decoding it raises `ValueLost(why)`."""
-    said = why[:WHY_CHARS_MAX].encode("utf-8", "replace")
-    return bytes(msgpack.packb(msgpack.ExtType(_EXT_LOST, said)))
+    reason = why[:WHY_CHARS_MAX].encode("utf-8", "replace")
+    return bytes(msgpack.packb(msgpack.ExtType(_EXT_LOST, reason)))
 
 
 def decode_value(data: bytes) -> Any:
@@ -222,23 +222,23 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
     """
     call = [list(args), dict(kwargs)]
     try:
-        _check(call, "arguments", 0)
+        _check_types(call, "arguments", 0)
     except PayloadError:
         pass
     else:
         return _encode(call, "arguments")
     typed: list[int | str] = []
 
-    def plain(place: int | str, value: object) -> object:
+    def plain(position_or_name: int | str, value: object) -> object:
         if not contains_model(value):
             return equal_value(value)
-        typed.append(place)
+        typed.append(position_or_name)
         return flatten(value)
 
     names: Any = equal_value(dict.fromkeys(kwargs))  # a name may be a subclass of str
     named = {name: plain(name, one) for name, one in zip(names, kwargs.values(), strict=True)}
     call = [[plain(at, one) for at, one in enumerate(args)], named]
-    _check(call, "arguments", 0)
+    _check_types(call, "arguments", 0)
     return _encode(call, "arguments", typed)
 
 
@@ -246,7 +246,7 @@ def with_keyword(arguments: bytes, name: str, value: object) -> bytes:
     """Return encoded arguments with one more keyword argument, which must be a plain value. Raises `PayloadError`."""
     args, kwargs, typed = decode_call(arguments)
     call = [args, {**kwargs, name: value}]
-    _check(call, "arguments", 0)
+    _check_types(call, "arguments", 0)
     return _encode(call, "arguments", sorted((one for one in typed if one != name), key=repr))
 
 
@@ -285,13 +285,13 @@ class CallShape(NamedTuple):
 
 
 _NO_ARGUMENTS = encode_arguments((), {})
-_NO_SHAPE = CallShape(0, ())
+_EMPTY_SHAPE = CallShape(0, ())
 
 
 def call_shape(arguments: bytes) -> CallShape | None:
     """Return the shape of encoded arguments, or `None` unless they are exactly one msgpack `[array, {str: value}]`."""
     if arguments == _NO_ARGUMENTS:
-        return _NO_SHAPE
+        return _EMPTY_SHAPE
     arguments, _ = split_zones(arguments)
     if len(arguments) > READ_WHOLE_BYTES:
         return _long_call_shape(arguments)

@@ -22,7 +22,7 @@ DEPTH_MAX = 100
 
 def equal_value(value: object, depth: int = 0) -> object:
     """Return an equal value of a supported type, or the value itself if there is none."""
-    return _converted(value, equal_value, depth)
+    return _convert_with(value, equal_value, depth)
 
 
 def nearest_value(value: object, depth: int = 0) -> object:
@@ -39,23 +39,23 @@ def nearest_value(value: object, depth: int = 0) -> object:
         value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
     elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # pydantic
         value = dump()
-    return _converted(value, nearest_value, depth)
+    return _convert_with(value, nearest_value, depth)
 
 
 def _key(name: object) -> object:
     """Convert a dict key. Keys that do not become `str` or `int` are rejected later, during encoding."""
     if isinstance(name, Enum) and not isinstance(name, _BASES):
         return name
-    return _converted(name, equal_value, 0) if not isinstance(name, tuple) else name
+    return _convert_with(name, equal_value, 0) if not isinstance(name, tuple) else name
 
 
-def _converted(value: object, inner: Callable[[Any, int], object], depth: int) -> object:
+def _convert_with(value: object, convert_item: Callable[[Any, int], object], depth: int) -> object:
     if depth > DEPTH_MAX:
         return value
     if isinstance(value, Mapping):
-        return {_key(name): inner(one, depth + 1) for name, one in value.items()}
+        return {_key(name): convert_item(one, depth + 1) for name, one in value.items()}
     if isinstance(value, list | tuple):
-        return [inner(one, depth + 1) for one in value]
+        return [convert_item(one, depth + 1) for one in value]
     for base in _BASES:
         if isinstance(value, base):
             return base(value.value if isinstance(value, Enum) else value)  # str() of a member can be its name

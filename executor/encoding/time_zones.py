@@ -10,8 +10,9 @@ The list covers the datetimes in the order of their appearance, with "" for a fi
 0xC1, and a payload without zones has no prefix. Code that passes a payload to another language or release must call
 `split_zones` first.
 
-The list of a call may end with `{"typed": [position or name, ...]}`: the arguments in which the caller passed a dataclass
-or a pydantic model. They travel here for the same reason, so that every other reader sees ordinary maps.
+The list of a call may end with `{"typed": [position or name, ...]}`: the arguments in which the caller passed a
+dataclass or a pydantic model. They travel here for the same reason, so that every other reader sees ordinary maps. The
+list is still called `zones`, because that is its name in stored records and in the gRPC messages.
 """
 
 from __future__ import annotations
@@ -71,14 +72,14 @@ def zone_name(moment: datetime) -> str:
     if isinstance(zone, ZoneInfo):
         return zone.key or ""
     name = str(getattr(zone, "_filename", "")).rpartition("zoneinfo/")[2]  # python-dateutil has no public name
-    return name if _find(name) else ""
+    return name if _find_zone(name) else ""
 
 
 def in_zone(moment: datetime, name: str) -> datetime:
     """Return the same instant in the named zone. Raises `PayloadError` if this machine does not know the zone."""
     if not name:
         return moment
-    zone = _find(name)
+    zone = _find_zone(name)
     if zone is None:
         raise PayloadError(f"the time zone {name[:100]!r} is unknown on this machine; update its tzdata package")
     for fold in (0, 1):  # unlike astimezone, this keeps a wall-clock time that daylight saving time skips
@@ -88,7 +89,7 @@ def in_zone(moment: datetime, name: str) -> datetime:
     return moment.astimezone(zone)
 
 
-def _find(name: str) -> ZoneInfo | None:
+def _find_zone(name: str) -> ZoneInfo | None:
     try:
         return ZoneInfo(name) if name else None
     except (KeyError, ValueError, OSError):

@@ -1,1 +1,1 @@
-"""The owner thread's components: the intake, sources, the handler table and outcome tracking."""
+"""The components of the executor's main loop (`owner_thread.py`): its inbox, handler sources and task outcomes."""

@@ -1,4 +1,4 @@
-"""Converts the outcome of a check's run to the check's answer (core).
+"""Converts the outcome of running a check to its answer: whether a task's effect has already happened (core).
 
 A check that did not return a valid answer yields UNKNOWN with a reason. Error messages and tracebacks of checks are
 dropped, because database drivers often put passwords in them.
@@ -15,13 +15,13 @@ from quorate.executor.task import Answer, CheckResult, Outcome, Status
 
 def check_outcome(outcome: Outcome, name: str, declared: Handler | None) -> Outcome:
     """Return `outcome` with the answer of the check of handler `name`. `declared` is that check's declaration."""
-    checked = _answer(outcome.result) if outcome.status is Status.DONE else None
+    checked = _decode_answer(outcome.result) if outcome.status is Status.DONE else None
     if checked is None:
-        checked = CheckResult(Answer.UNKNOWN, _why(outcome, name, declared))
+        checked = CheckResult(Answer.UNKNOWN, _why_unknown(outcome, name, declared))
     return outcome._replace(result=None, error=None, traceback=None, fault=None, checked=checked)
 
 
-def _answer(result: bytes | None) -> CheckResult | None:
+def _decode_answer(result: bytes | None) -> CheckResult | None:
     try:
         match None if result is None else decode_value(result):
             case [str(answer), str(why)]:
@@ -31,7 +31,7 @@ def _answer(result: bytes | None) -> CheckResult | None:
     return None
 
 
-def _why(outcome: Outcome, name: str, declared: Handler | None) -> str:
+def _why_unknown(outcome: Outcome, name: str, declared: Handler | None) -> str:
     match outcome.status:
         case Status.DONE:
             return f"the check of {name!r} returned an answer that cannot be decoded"

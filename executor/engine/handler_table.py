@@ -43,31 +43,34 @@ class HandlerTable:
             if check is not None:
                 self.checks[check.name] = self.callable[check.name] = check
 
-    def replace_all(self, in_force: Mapping[str, Handler], home: Source) -> list[str]:
-        """Replace the declared handlers, and assign submitted functions to the source `home`.
+    def replace_all(self, active: Mapping[str, Handler], function_source: Source) -> list[str]:
+        """Replace the declared handlers, and assign submitted functions to `function_source`.
 
         Return the names of the handlers and checks that were removed.
         """
-        self.declare(in_force.values())
-        self.declare([replace(self.handlers[name], source=home) for name in self.functions])
-        kept = {*in_force, *self.functions}
+        self.declare(active.values())
+        self.declare([replace(self.handlers[name], source=function_source) for name in self.functions])
+        kept = {*active, *self.functions}
         checks = {check_name(name) for name in kept if self.handlers[name].check is not None}
-        gone = [name for name in self.callable if name not in kept and name not in checks]
-        for name in gone:
+        removed = [name for name in self.callable if name not in kept and name not in checks]
+        for name in removed:
             for table in (self.handlers, self.checks, self.callable):
                 table.pop(name, None)
-        return gone
+        return removed
 
     def add_function(self, function: SubmittedFunction, source: Source) -> None:
         """Register a submitted function. Each runner of `source` loads it before running its first task."""
         self.declare([replace(function.declaration, source=source)])
         self.functions[function.name] = function.fields
 
-    def sort(self, tasks: Sequence[Task], handlers: Mapping[str, Handler]) -> tuple[Sequence[Task], list[Refusal]]:
+    def split_runnable(
+        self, tasks: Sequence[Task], handlers: Mapping[str, Handler]
+    ) -> tuple[Sequence[Task], list[Refusal]]:
         """Split tasks into those that `handlers` can run and refusals, each with its status and error message."""
-        good = [task for task in tasks if task[3] in handlers and len(task[4]) <= PAYLOAD_BYTES_MAX]
-        if len(good) == len(tasks):
-            return good, []
+        # Indexes are faster than attributes: 3 is `handler` and 4 is `arguments`.
+        accepted = [task for task in tasks if task[3] in handlers and len(task[4]) <= PAYLOAD_BYTES_MAX]
+        if len(accepted) == len(tasks):
+            return accepted, []
         refused: list[Refusal] = []
         for task in tasks:
             if task.handler not in handlers:
@@ -77,4 +80,4 @@ class HandlerTable:
             elif len(task.arguments) > PAYLOAD_BYTES_MAX:
                 text = f"PayloadError: the arguments have {len(task.arguments)} bytes, but the limit is {PAYLOAD_BYTES_MAX}"
                 refused.append((task, Status.FAILED, text))
-        return good, refused
+        return accepted, refused

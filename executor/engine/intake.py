@@ -1,7 +1,10 @@
 """The bounded, ordered inbox through which other threads pass tasks and commands to the owner thread (shell).
 
-An eventfd wakes the owner thread. The task limit covers the whole executor, not only this inbox. A lane's room is the
-owner thread's latest figure minus all tasks offered since, so it is never overstated.
+The owner thread runs the executor's main loop, and an eventfd wakes it. The task limit covers the whole executor, not
+only this inbox.
+
+The intake also answers backpressure queries without waiting for that thread. A lane's *room*, the number of tasks that
+it still wants, is the owner thread's latest figure minus all tasks offered since, so it is never overstated.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from quorate.executor.task import Lane, Task
 HELD_TASKS_MAX = 20_000
 COMMANDS_MAX = 10_000
 ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
-LOOKS = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
+WAIT_SLICES = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
 
 _WORK = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 _CLOSED = Snapshot()
@@ -51,9 +54,9 @@ class Intake:
         self._rooms: Mapping[Lane, int] = {}
         self._unaccounted = 0  # tasks offered since the rooms were last computed
         self._snapshot = _CLOSED
-        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # size and works per unaccounted offer
+        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # per unaccounted offer: total, and by kind
         self.is_open = False
-        self._is_awake = False
+        self._is_signaled = False
         self._owner: threading.Thread | None = None
 
     def open(self, owner: threading.Thread) -> None:
@@ -72,8 +75,8 @@ class Intake:
                 self._changed.wait_for(lambda: not self.is_open or self.held + len(tasks) <= HELD_TASKS_MAX)
             if not self.is_open:
                 raise ExecutorStopped(
-                    "cannot accept tasks: the executor is not running; call start(), or create a new executor if it has "
-                    "stopped"
+                    "cannot accept tasks: the executor is not running; call start(), or create a new executor if it "
+                    "has stopped"
                 )
             if self.held + len(tasks) > HELD_TASKS_MAX:
                 raise ExecutorFull(
@@ -91,10 +94,10 @@ class Intake:
     def _put(self, tasks: Sequence[Task]) -> None:
         self.held += len(tasks)
         self._unaccounted += len(tasks)
-        works = [(_WORK(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_WORK, tasks)).items())
+        counts = [(_WORK(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_WORK, tasks)).items())
         if isinstance(tasks, CheckRequests):
-            works = [((check_name(handler), kind), count) for (handler, kind), count in works]
-        self._offers.append((len(tasks), works))
+            counts = [((check_name(handler), kind), count) for (handler, kind), count in counts]
+        self._offers.append((len(tasks), counts))
         # Copy the list, because the caller may reuse it.
         self._inbox.append(tasks if isinstance(tasks, tuple) else tuple(tasks))
         self._wake()
@@ -110,7 +113,7 @@ class Intake:
     def capacity(self, find: Callable[[str, str], Profile]) -> Capacity:
         """Combine the latest snapshot with the tasks that were offered after it was taken."""
         with self._changed:
-            offered = [each for _, works in self._offers for each in works]
+            offered = [each for _, counts in self._offers for each in counts]
             return Capacity(self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.held)
 
     def post(self, command: Callable[[], None]) -> None:
@@ -147,16 +150,16 @@ class Intake:
         except ExecutorStopped:
             self._owner.join(ANSWER_S)
             return function()
-        for _ in range(LOOKS):
+        for _ in range(WAIT_SLICES):
             with contextlib.suppress(TimeoutError):
-                return result.result(ANSWER_S / LOOKS)
+                return result.result(ANSWER_S / WAIT_SLICES)
         raise ExecutorError(
             f"the executor thread did not respond within {ANSWER_S:g} s; check whether one of its callbacks is blocking"
         )
 
     def _wake(self) -> None:
-        if not self._is_awake:
-            self._is_awake = True
+        if not self._is_signaled:
+            self._is_signaled = True
             os.eventfd_write(self.fd, 1)
 
     # For the owner thread.
@@ -164,8 +167,8 @@ class Intake:
     def take(self) -> list[Item]:
         """Remove and return all queued items. Call this after every wakeup."""
         with self._changed:
-            if self._is_awake:
-                self._is_awake = False
+            if self._is_signaled:
+                self._is_signaled = False
                 with contextlib.suppress(BlockingIOError):
                     os.eventfd_read(self.fd)
             inbox, self._inbox, self._commands = self._inbox, [], 0

@@ -1,4 +1,4 @@
-"""Routes runner messages to the outcome tracker, the sources and the scheduler.
+"""Routes each message from a runner (a worker process or remote worker) to the component that handles it.
 
 `runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
 """

@@ -1,5 +1,8 @@
 """Produces exactly one outcome per accepted task, from the reports and exits of runners (core).
 
+A task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. `runner` is a
+runner's number.
+
 The scheduler releases each task from its runner only once, so duplicate and late results are ignored. A cancelled task
 gets its actual outcome: if it finished first, it is done. Outcomes are recorded before statistics are updated, so that
 a bug in the statistics cannot lose an outcome.
@@ -27,23 +30,23 @@ from quorate.executor.task import Fault, Outcome, Sample, Status, Task
 
 _FAILURES = (Status.FAILED, Status.TIMED_OUT)
 DEATHS_MAX = 100
-LONG_S = 0.001  # minimum run time that is reported in `run_times`
+RUN_TIME_MIN_S = 0.001  # minimum run time that is reported in `run_times`
 _DEATHS = (Status.DIED, Status.TIMED_OUT)
-_NOT_BEGUN = (Status.RETURNED, Status.EXPIRED)
+_NOT_STARTED = (Status.RETURNED, Status.EXPIRED)
 
 # The hot path builds a plain "done" outcome without the named tuple's constructor (0.1 us instead of 0.3).
-_new = tuple.__new__
-_DONE = Outcome(0, 0, Status.DONE)[2:]
+_new_tuple = tuple.__new__
+_DONE_FIELDS = Outcome(0, 0, Status.DONE)[2:]
 _SEQ = itemgetter(Task._fields.index("seq"))
 _HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 
 
 class RunReport(NamedTuple):
-    """The handlers whose runs succeeded (`well`) or failed (`badly`, once per failure) in a runner of `source`."""
+    """The handlers whose runs succeeded or failed in a runner of `source`. `failed` has one entry per failure."""
 
     source: Source
-    well: Collection[str]
-    badly: Collection[str]
+    succeeded: Collection[str]
+    failed: Collection[str]
 
 
 class Death(NamedTuple):
@@ -63,16 +66,17 @@ class OutcomeTracker:
     Attributes:
         counts: Number of outcomes by status since the start.
         is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
+        reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
         is_watching: `reports` includes successful runs as well as failed ones.
         deaths: Deaths that have not yet been sent to another worker. The oldest are dropped beyond `DEATHS_MAX`.
-        run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `LONG_S`.
+        run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
     """
 
     def __init__(self, scheduler: Scheduler, *, splits: bool = False) -> None:
         self.outcomes: list[Outcome] = []  # not reported yet
         self._done: list[int] = []  # seqs that are not reported yet
         self.run_times: list[tuple[int, float]] = []
-        self._splits = splits
+        self._reports_done_separately = splits
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
         self.asked = 0  # total number of checks
@@ -98,9 +102,9 @@ class OutcomeTracker:
     def stop(self) -> None:
         """Return all queued tasks. From now on, tasks that are recalled from runners are returned too."""
         self.is_stopping = True
-        waiting, self._displaced = self._displaced, {}
-        waiting.update((task.seq, task) for task in self._scheduler.take_all())
-        for task in waiting.values():
+        queued, self._displaced = self._displaced, {}
+        queued.update((task.seq, task) for task in self._scheduler.take_all())
+        for task in queued.values():
             self.end(task, Status.RETURNED)
 
     def expect_check(self, seq: int, handler: str, declared: Handler | None) -> None:
@@ -115,10 +119,10 @@ class OutcomeTracker:
         outcomes, self.outcomes = self.outcomes, []
         done, self._done = self._done, []
         if self._checks:
-            for at, outcome in enumerate(outcomes):
+            for index, outcome in enumerate(outcomes):
                 check = self._checks.pop(outcome.seq, None)
                 if check is not None:
-                    outcomes[at] = check_outcome(outcome, *check)
+                    outcomes[index] = check_outcome(outcome, *check)
                     self.counts[outcome.status] -= 1
                     self.asked += 1
         return outcomes, done
@@ -127,25 +131,25 @@ class OutcomeTracker:
         self.counts[outcome.status] += 1
         self.outcomes.append(outcome)
 
-    # Tasks that are taken back.
+    # Tasks that the caller cancels or withdraws.
 
     def take_back(
-        self, seqs: Collection[int], unbegun: Status, now: float, kill_after_s: float | None
+        self, seqs: Collection[int], unstarted_status: Status, now: float, kill_after_s: float | None
     ) -> tuple[list[Task], list[tuple[int, int]]]:
-        """End the matching queued tasks with the status `unbegun`.
+        """End the matching queued tasks with the status `unstarted_status`.
 
         Return those tasks, and `(runner, number)` for the matching tasks in runners, which the caller must recall or
-        interrupt. Any of these that has not started also ends as `unbegun`.
+        interrupt. Any of these that has not started also ends as `unstarted_status`.
         """
-        waiting = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
-        for task in waiting:
-            self.end(task, unbegun)
-        sent = self._scheduler.find(seqs) if len(waiting) < len(seqs) else []
+        queued = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
+        for task in queued:
+            self.end(task, unstarted_status)
+        sent = self._scheduler.find(seqs) if len(queued) < len(seqs) else []
         for runner, number in sent:
-            self._taken_back[number] = runner, unbegun
+            self._taken_back[number] = runner, unstarted_status
             if kill_after_s is not None:
                 self._kill_at_s[number] = now + kill_after_s
-        return waiting, sent
+        return queued, sent
 
     def hold(self, lease: int, now: float) -> None:
         """End queued tasks as RETURNED if they need a lease other than `lease`."""
@@ -159,8 +163,8 @@ class OutcomeTracker:
             del self._kill_at_s[number]
         return [(self._taken_back[number][0], number) for number in due]
 
-    def _forget(self, number: int) -> Status | None:
-        """Stop tracking a task that is being taken back, and return its `unbegun` status. Otherwise return `None`."""
+    def _untrack(self, number: int) -> Status | None:
+        """Stop tracking a task that is being taken back, and return its `unstarted_status`, or else `None`."""
         self._kill_at_s.pop(number, None)
         return self._taken_back.pop(number, (0, None))[1]
 
@@ -170,68 +174,70 @@ class OutcomeTracker:
         """Record tasks that returned `None` and printed nothing. Each sample row starts with its task's number."""
         found = self._scheduler.ended(runner, numbers, now)
         tasks = [task for task in found if task is not None]
-        if self._splits and not self._checks:
+        if self._reports_done_separately and not self._checks:
             self._done += map(_SEQ, tasks)
             for number, wall_s, *_ in samples:
-                if wall_s >= LONG_S and (task := found[_place(numbers, number)]) is not None:
+                if wall_s >= RUN_TIME_MIN_S and (task := found[_index_of(numbers, number)]) is not None:
                     self.run_times.append((task.seq, wall_s))
         else:
-            self.outcomes += self._outcomes(tasks, numbers, samples)
+            self.outcomes += self._done_outcomes(tasks, numbers, samples)
         if self.is_watching:
-            self._report(runner, {task.handler for task in tasks}, ())
+            self._report_runs(runner, {task.handler for task in tasks}, ())
         self.counts[Status.DONE] += len(tasks)
         kinds = set(map(_HANDLER_KIND, tasks))
         if len(kinds) == 1:
             ((handler, kind),) = kinds
-            taken = [Sample(*row[1:]) for row in samples]
+            measured = [Sample(*row[1:]) for row in samples]
             self._scheduler.tally.done(handler, len(tasks))
-            self._scheduler.measured(handler, kind, taken, len(tasks), now)
+            self._scheduler.measured(handler, kind, measured, len(tasks), now)
         else:
             by_number = dict(zip(numbers, found, strict=True))
             counts = Counter((task.handler, task.kind) for task in tasks)
             for (handler, _), count in counts.items():
                 self._scheduler.tally.done(handler, count)
-            self._measure(counts, [(by_number[row[0]], row[1:]) for row in samples], {}, now)
+            self._record_samples(counts, [(by_number[row[0]], row[1:]) for row in samples], {}, now)
         if self._taken_back:
             for number in numbers:
-                self._forget(number)
+                self._untrack(number)
 
     @staticmethod
-    def _outcomes(tasks: Sequence[Task], numbers: Sequence[int], samples: Sequence[Sequence[Any]]) -> list[Outcome]:
-        outcomes = [_new(Outcome, (task[0], task[1], *_DONE)) for task in tasks]
+    def _done_outcomes(
+        tasks: Sequence[Task], numbers: Sequence[int], samples: Sequence[Sequence[Any]]
+    ) -> list[Outcome]:
+        outcomes = [_new_tuple(Outcome, (task[0], task[1], *_DONE_FIELDS)) for task in tasks]
         if len(tasks) == len(numbers):
             for number, wall_s, cpu_s, *_ in samples:
-                at = _place(numbers, number)
-                outcomes[at] = outcomes[at]._replace(wall_s=wall_s, cpu_s=cpu_s)
+                index = _index_of(numbers, number)
+                outcomes[index] = outcomes[index]._replace(wall_s=wall_s, cpu_s=cpu_s)
         return outcomes
 
     def ended(self, runner: int, rows: Sequence[ResultRow], now: float) -> None:
-        self._take_in(runner, rows, now, is_abandoned=False)
+        self._record_results(runner, rows, now, is_abandoned=False)
 
     def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float) -> bool:
-        """Record tasks that have an outcome but are still running. Return whether an outcome is held for a lease."""
-        return self._take_in(runner, rows, now, is_abandoned=True)
+        """Record tasks whose code could not be stopped. Return whether an outcome is held back for a lease."""
+        return self._record_results(runner, rows, now, is_abandoned=True)
 
-    def _take_in(self, runner: int, rows: Sequence[ResultRow], now: float, *, is_abandoned: bool) -> bool:
+    def _record_results(self, runner: int, rows: Sequence[ResultRow], now: float, *, is_abandoned: bool) -> bool:
         """Record result rows, and return whether any outcome is held back."""
         tasks = self._scheduler.ended(runner, [row[0] for row in rows], now)
         counts: Counter[HandlerKind] = Counter()
         timed_out: Counter[HandlerKind] = Counter()
         samples: list[tuple[Task | None, Sequence[Any]]] = []
-        badly: list[str] = []
+        failed: list[str] = []
         stopped: Counter[str] = Counter()  # neither done nor failed
-        is_any_held = is_one_call = False
+        is_any_held = is_batch_failure = False
         for task, row in zip(tasks, rows, strict=True):
             if task is None:
                 continue
             number, sample = row[0], row[5]
-            outcome = _outcome(task, row)
-            if outcome.status not in _NOT_BEGUN:
+            outcome = _outcome_from_row(task, row)
+            if outcome.status not in _NOT_STARTED:
                 counts[task.handler, task.kind] += 1
                 timed_out[task.handler, task.kind] += outcome.status is Status.TIMED_OUT
                 if outcome.status in _FAILURES:
-                    badly.append(task.handler)
-                    is_one_call = outcome.fault is not None and is_shared(outcome.fault)
+                    failed.append(task.handler)
+                    is_batch_failure = outcome.fault is not None and is_shared(outcome.fault)
                 elif outcome.status is not Status.DONE:
                     stopped[task.handler] += 1
                 if sample:
@@ -240,24 +246,25 @@ class OutcomeTracker:
                 is_any_held = True
                 self._held_back.setdefault(runner, {})[number] = outcome
                 continue
-            unbegun = self._forget(number) if self._taken_back else None
-            if unbegun is not None and outcome.status is Status.RETURNED:
-                outcome = outcome._replace(status=unbegun)
+            unstarted_status = self._untrack(number) if self._taken_back else None
+            if unstarted_status is not None and outcome.status is Status.RETURNED:
+                outcome = outcome._replace(status=unstarted_status)
             self._add(outcome)
-        if badly or self.is_watching:
-            runs = badly[:1] if is_one_call else badly
-            self._report(runner, {handler for handler, _ in counts} - set(badly), runs)
-        self._tally(counts, Counter(badly), stopped)
-        self._measure(counts, samples, timed_out, now)
+        if failed or self.is_watching:
+            runs = failed[:1] if is_batch_failure else failed
+            self._report_runs(runner, {handler for handler, _ in counts} - set(failed), runs)
+        self._tally(counts, Counter(failed), stopped)
+        self._record_samples(counts, samples, timed_out, now)
         return is_any_held
 
-    def _tally(self, counts: Mapping[HandlerKind, int], badly: Counter[str], stopped: Counter[str]) -> None:
+    def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
+        """Update the run counts. Runs that failed or were stopped are subtracted from the successful ones."""
         tally = self._scheduler.tally
         for (handler, _), count in counts.items():
             tally.done(handler, count)
-        for handler, count in (badly + stopped).items():
+        for handler, count in (failed + stopped).items():
             tally.done(handler, -count)
-        for handler, count in badly.items():
+        for handler, count in failed.items():
             tally.failed(handler, count)
 
     def abandoned_stopped(self, runner: int, numbers: Sequence[int]) -> None:
@@ -266,27 +273,28 @@ class OutcomeTracker:
         for number in numbers:
             outcome = held.pop(number, None)
             if outcome is not None:
-                self._forget(number)
+                self._untrack(number)
                 self._add(outcome)
 
-    def _report(self, runner: int, well: Collection[str], badly: Collection[str]) -> None:
+    def _report_runs(self, runner: int, succeeded: Collection[str], failed: Collection[str]) -> None:
         source = self._scheduler.source(runner)
         if source is not None:
-            self.reports.append(RunReport(source, well, badly))
+            self.reports.append(RunReport(source, succeeded, failed))
 
-    def _measure(
+    def _record_samples(
         self,
         counts: Mapping[HandlerKind, int],
         samples: Sequence[tuple[Task | None, Sequence[Any]]],
         timed_out: Mapping[HandlerKind, int],
         now: float,
     ) -> None:
+        """Pass the measurements to the scheduler, grouped by handler and kind."""
         by_kind: dict[HandlerKind, list[Sample]] = {each: [] for each in counts}
         for task, fields in samples:
             if task is not None:
                 by_kind[task.handler, task.kind].append(Sample(*fields))
-        for each, taken in by_kind.items():
-            self._scheduler.measured(*each, taken, counts[each], now, timed_out=timed_out.get(each, 0))
+        for each, measured in by_kind.items():
+            self._scheduler.measured(*each, measured, counts[each], now, timed_out=timed_out.get(each, 0))
 
     def unsendable(self, runner: int, number: int, why: str, now: float) -> None:
         """Fail a task that cannot be serialized for its runner."""
@@ -297,39 +305,43 @@ class OutcomeTracker:
 
     def recalled(self, runner: int, numbers: Sequence[int], now: float) -> None:
         """Requeue tasks that a runner never started, or end them if they were taken back or the executor stops."""
-        back: list[int] = []
+        requeued: list[int] = []
         for number in numbers:
-            unbegun = self._forget(number) or (Status.RETURNED if self.is_stopping else None)
-            if unbegun is None:
-                back.append(number)
+            unstarted_status = self._untrack(number) or (Status.RETURNED if self.is_stopping else None)
+            if unstarted_status is None:
+                requeued.append(number)
                 continue
             (task,) = self._scheduler.ended(runner, [number], now)
             if task is not None:
-                self.end(task, unbegun)
-        if back:
-            self.displaced(self._scheduler.returned(runner, back, now))
+                self.end(task, unstarted_status)
+        if requeued:
+            self.displaced(self._scheduler.returned(runner, requeued, now))
 
     def runner_ended(
         self,
         runner: int,
-        verdicts: Sequence[tuple[int, Status]],
+        statuses: Sequence[tuple[int, Status]],
         *,
         name: str,
         how: str,
         killed: KillReason | None,
         now: float,
     ) -> None:
-        """Apply the verdicts on an exited runner's tasks. `name` and `how` are used in error messages."""
-        self.recalled(runner, [number for number, status in verdicts if status is Status.RETURNED], now)
-        begun = [(number, status) for number, status in verdicts if status is not Status.RETURNED]
-        fatal = next((verdict for verdict in begun if verdict[1] in _DEATHS), None)
-        if fatal is not None and len(begun) > 1 and self._scheduler.runs_batch_handler(runner):
+        """End or requeue the tasks of a runner that has exited.
+
+        `statuses` has `(number, status)` for each task. The runner's `name` and `how` it exited are used in error
+        messages.
+        """
+        self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
+        started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
+        fatal = next((entry for entry in started if entry[1] in _DEATHS), None)
+        if fatal is not None and len(started) > 1 and self._scheduler.runs_batch_handler(runner):
             why = f"{name} ended ({how})" if killed is None else killed.why
-            self._batch_died(runner, [number for number, _ in begun], fatal[1], why, now)
+            self._batch_died(runner, [number for number, _ in started], fatal[1], why, now)
             return
-        for number, status in begun:
+        for number, status in started:
             (task,) = self._scheduler.ended(runner, [number], now)
-            self._forget(number)
+            self._untrack(number)
             if task is None:
                 continue
             if status is Status.LOST and killed is not None:
@@ -340,7 +352,7 @@ class OutcomeTracker:
                 text = f"handler {task.handler!r}: {killed.why}; {name} was killed"
             else:
                 text = f"{name} ended ({how}) while running {task.handler!r}"
-            self._report(runner, (), [task.handler])
+            self._report_runs(runner, (), [task.handler])
             if status in _DEATHS:
                 self._scheduler.tally.failed(task.handler)
             self.end(task, status, text)
@@ -356,21 +368,21 @@ class OutcomeTracker:
         tasks = {number: task for number, task in ended if task is not None}
         failed = as_shared(Outcome(0, 0, status, error=why), len(tasks))
         for number, task in tasks.items():
-            fault = failed.fault if self._forget(number) is None else None  # a cancelled task must not be repeated
+            fault = failed.fault if self._untrack(number) is None else None  # a cancelled task must not be repeated
             self._add(failed._replace(seq=task.seq, key=task.key, fault=fault))
         first = next(iter(tasks.values()))
         self._scheduler.tally.failed(first.handler, len(tasks))
-        self._report(runner, (), [first.handler])
+        self._report_runs(runner, (), [first.handler])
         if (source := self._scheduler.source(runner)) is not None:
             self.deaths.append(Death(source, first, status, failed.error or why))
 
 
-def _place(numbers: Sequence[int], number: int) -> int:
-    at = number - numbers[0]  # tasks usually end in order
-    return at if 0 <= at < len(numbers) and numbers[at] == number else numbers.index(number)
+def _index_of(numbers: Sequence[int], number: int) -> int:
+    index = number - numbers[0]  # tasks usually end in order
+    return index if 0 <= index < len(numbers) and numbers[index] == number else numbers.index(number)
 
 
-def _outcome(task: Task, row: ResultRow) -> Outcome:
+def _outcome_from_row(task: Task, row: ResultRow) -> Outcome:
     _, status, result, error, trace, sample, output, fault = row
     wall_s, cpu_s = sample[:2] if sample else (0.0, 0.0)
     fault = fault and Fault(*fault)

@@ -1,4 +1,4 @@
-"""Applies changes of sources to the handler table, the queues and the runners (core).
+"""Applies the loading, replacing and unloading of handler sources to the handler table, queues and runners (core).
 
 `SourceVersions` decides which versions and handlers are active, and this module updates the rest of the executor. A
 queue moves to the source that now provides its handler. Queued tasks of a removed handler end as UNKNOWN_HANDLER,
@@ -44,31 +44,32 @@ class SourceChanges:
         self._scheduler, self._outcomes = scheduler, outcomes
         self._guarantee, self._is_up = guarantee, is_up
         self._unproven: frozenset[str] = frozenset()
-        self._gone: set[str] = set()  # names of removed handlers
-        self._swept_s = 0.0
+        self._removed: set[str] = set()  # names of removed handlers
+        self._swept_at_s = 0.0
 
     def add(self, source: Source, now: float, *, trial: bool = True) -> None:
         """Add a source, or a new version of a source, which is rolled back only if it has a `trial`."""
         if self._versions.add(source, trial=trial):
             self._scheduler.add(source)
-            self._settle(now)
+            self._synchronize(now)
 
     def add_function(self, function: SubmittedFunction, now: float) -> None:
         """Add a submitted function that is not a loaded handler."""
         self._table.add_function(function, self._versions.for_functions)
-        self._settle(now)
+        self._synchronize(now)
 
     def disable(self, name: str, now: float) -> bool:
-        is_there = self._versions.disable(name)
-        self._settle(now)
-        return is_there
+        was_enabled = self._versions.disable(name)
+        self._synchronize(now)
+        return was_enabled
 
     def emptied(self, source: Source, now: float) -> None:
         """Handle the loss of a remote source's last runner. Its tasks move to other sources if possible, or wait."""
         self._versions.step_back(source.name)
-        self._settle(now)
+        self._synchronize(now)
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
+        """Record that a runner has loaded a source. Reject it if a handler cannot meet the default guarantee."""
         try:
             for handler in declared if self._is_up() else ():
                 handler.promises(default=self._guarantee)
@@ -77,16 +78,16 @@ class SourceChanges:
             self._versions.failed(source, why)
         else:
             self._versions.loaded(source, declared, now)
-        self._settle(now)
+        self._synchronize(now)
 
     def failed(self, source: Source, why: str, now: float) -> None:
         self._versions.failed(source, why)
-        self._settle(now)
+        self._synchronize(now)
 
     def turn(self, now: float) -> None:
         """Pass recent successes and failures to `SourceVersions`, and apply its decisions. Called in every turn."""
-        if self._gone and now - self._swept_s >= SWEEP_S:
-            self._sweep(now)
+        if self._removed and now - self._swept_at_s >= SWEEP_S:
+            self._end_orphaned_tasks(now)
         if not (self._outcomes.reports or self._outcomes.is_watching):
             return
         reports, self._outcomes.reports = self._outcomes.reports, []
@@ -95,23 +96,24 @@ class SourceChanges:
         self._versions.tick(now)
         self._outcomes.is_watching = self._versions.is_watching
         if self._versions.leaving or self._versions.unproven() != self._unproven:
-            self._settle(now)
+            self._synchronize(now)
 
-    def _sweep(self, now: float) -> None:
+    def _end_orphaned_tasks(self, now: float) -> None:
         """End the queued tasks of removed handlers. This is repeated, because a dying runner can requeue more."""
-        self._swept_s = now
-        for task in self._scheduler.backlog.take(self._gone) if self._gone else ():
+        self._swept_at_s = now
+        for task in self._scheduler.backlog.take(self._removed) if self._removed else ():
             self._outcomes.end(task, Status.UNKNOWN_HANDLER, f"handler {task.handler!r} was unloaded from this node")
 
-    def _settle(self, now: float) -> None:
-        home = self._versions.for_functions
-        if self._table.functions and self._versions.add(home):
-            self._scheduler.add(home)
-        self._gone.update(self._table.replace_all(self._versions.in_force(), home))
-        self._gone -= self._table.callable.keys()
+    def _synchronize(self, now: float) -> None:
+        """Update the handler table, the queues and the runners to match the active versions."""
+        function_source = self._versions.for_functions
+        if self._table.functions and self._versions.add(function_source):
+            self._scheduler.add(function_source)
+        self._removed.update(self._table.replace_all(self._versions.in_force(), function_source))
+        self._removed -= self._table.callable.keys()
         self._unproven = self._versions.unproven()
         self._scheduler.settle(now, self._unproven)
-        self._sweep(now)
+        self._end_orphaned_tasks(now)
         leaving, self._versions.leaving = self._versions.leaving, []
         for source in leaving:
             self._scheduler.drop(source, now)

@@ -1,4 +1,4 @@
-"""Tracks the versions of each source and decides whose handlers are active (core).
+"""Tracks the versions of each handler source, such as a plugin or a jar, and decides which one is active (core).
 
 A source with an existing name is a new version. It loads while the old version keeps running, and takes over when its
 first runner is ready. It is then *on trial*: the old version is kept idle until each handler that both versions have
@@ -64,10 +64,11 @@ class SourceStatistics:
 
 
 @dataclass(slots=True, kw_only=True)
-class _Line:
+class _SourceEntry:
     """All versions of one source name.
 
-    `coming` is being loaded. `former` is kept for a rollback while `current` has `unproven` handlers.
+    `incoming` is being loaded. `previous` is kept for a rollback while `current` has `unproven` handlers,
+    which have not had a successful run yet. `declared` lists the handlers of `current`, and `why` is the latest error.
     """
 
     current: Source
@@ -75,12 +76,12 @@ class _Line:
     declared: tuple[Handler, ...] = ()
     why: str = ""
     newest: str = ""  # empty until a second version is added
-    coming: Source | None = None
-    has_trial: bool = True  # whether `coming` gets a trial
-    former: Source | None = None
-    former_declared: tuple[Handler, ...] = ()
+    incoming: Source | None = None
+    has_trial: bool = True  # whether `incoming` gets a trial
+    previous: Source | None = None
+    previous_declared: tuple[Handler, ...] = ()
     unproven: set[str] = field(default_factory=set)
-    doubled: set[str] = field(default_factory=set)  # duplicate handler names that have already been reported
+    reported_duplicates: set[str] = field(default_factory=set)  # handler names
     trial_ends_s: float = 0.0
 
 
@@ -97,36 +98,36 @@ class SourceVersions:
         self.troubles: list[str] = []
         self.leaving: list[Source] = []
         self.failing: dict[str, int] = {}
-        self._lines = {first.name: _Line(current=first)}
+        self._entries = {first.name: _SourceEntry(current=first)}
 
     # Operator commands.
 
     def add(self, source: Source, *, trial: bool = True) -> bool:
         """Add a source or a new version. Return `False` if this version is already current or loading."""
-        line = self._lines.get(source.name)
-        if line is None:
-            self._lines[source.name] = _Line(current=source)
+        entry = self._entries.get(source.name)
+        if entry is None:
+            self._entries[source.name] = _SourceEntry(current=source)
             return True
-        if source == line.coming or (source == line.current and line.state is not SourceState.DISABLED):
+        if source == entry.incoming or (source == entry.current and entry.state is not SourceState.DISABLED):
             return False
-        line.newest, line.has_trial = source.version, trial
-        if line.state in (SourceState.READY, SourceState.ON_TRIAL):
-            self._leave(line.coming)
-            line.coming = source
+        entry.newest, entry.has_trial = source.version, trial
+        if entry.state in (SourceState.READY, SourceState.ON_TRIAL):
+            self._retire(entry.incoming)
+            entry.incoming = source
         else:
-            if line.state is not SourceState.DISABLED:
-                self._leave(line.current)
-            line.current, line.state, line.why = source, SourceState.LOADING, ""
+            if entry.state is not SourceState.DISABLED:
+                self._retire(entry.current)
+            entry.current, entry.state, entry.why = source, SourceState.LOADING, ""
         return True
 
     def disable(self, name: str) -> bool:
         """Disable a source until it is added again. Return `False` if it is unknown or already disabled."""
-        line = self._lines.get(name)
-        if line is None or line.state is SourceState.DISABLED:
+        entry = self._entries.get(name)
+        if entry is None or entry.state is SourceState.DISABLED:
             return False
-        for version in (line.current, line.coming, line.former):
-            self._leave(version)
-        self._lines[name] = _Line(current=line.current, state=SourceState.DISABLED)
+        for version in (entry.current, entry.incoming, entry.previous):
+            self._retire(version)
+        self._entries[name] = _SourceEntry(current=entry.current, state=SourceState.DISABLED)
         return True
 
     def step_back(self, name: str) -> None:
@@ -134,163 +135,165 @@ class SourceVersions:
 
         Remove it if other sources provide all of its handlers.
         """
-        if name not in self._lines or self.is_disabled(name):
+        if name not in self._entries or self.is_disabled(name):
             return
-        line = self._lines.pop(name)
-        taken = {handler.name for other in self._lines.values() for handler in other.declared}
-        if all(handler.name in taken for handler in line.declared):
-            self._leave(line.current)
+        entry = self._entries.pop(name)
+        provided = {handler.name for other in self._entries.values() for handler in other.declared}
+        if all(handler.name in provided for handler in entry.declared):
+            self._retire(entry.current)
         else:
-            self._lines[name] = line
+            self._entries[name] = entry
 
     def is_disabled(self, name: str) -> bool:
-        line = self._lines.get(name)
-        return line is not None and line.state is SourceState.DISABLED
+        entry = self._entries.get(name)
+        return entry is not None and entry.state is SourceState.DISABLED
 
     # Events from runners.
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
         """Record that a runner has loaded the source and declared these handlers."""
-        line = self._lines.get(source.name)
-        if line is None or source not in (line.current, line.coming):
+        entry = self._entries.get(source.name)
+        if entry is None or source not in (entry.current, entry.incoming):
             return  # the version is obsolete
-        own = tuple(replace(handler, source=source) for handler in declared)
-        if source == line.coming:
-            self._take_over(line, own, now)
-        elif line.state is not SourceState.DISABLED:
-            line.declared = own
-            if line.state is not SourceState.ON_TRIAL:
-                line.state = SourceState.READY
+        handlers = tuple(replace(handler, source=source) for handler in declared)
+        if source == entry.incoming:
+            self._take_over(entry, handlers, now)
+        elif entry.state is not SourceState.DISABLED:
+            entry.declared = handlers
+            if entry.state is not SourceState.ON_TRIAL:
+                entry.state = SourceState.READY
 
     def failed(self, source: Source, why: str) -> None:
         """Record that a runner failed to start. Other runners of a current version are not affected."""
-        line = self._lines.get(source.name)
-        if line is None:
+        entry = self._entries.get(source.name)
+        if entry is None:
             return
-        if source == line.coming:
-            self._leave(source)
-            line.coming = None
-            self._trouble(
-                line, f"version {source.version} was rejected, and version {line.current.version} stays in use: {why}"
+        if source == entry.incoming:
+            self._retire(source)
+            entry.incoming = None
+            self._report_error(
+                entry, f"version {source.version} was rejected, and version {entry.current.version} stays in use: {why}"
             )
-        elif source == line.current:
-            if line.state is SourceState.LOADING:
-                line.state = SourceState.FAILED
-            self._trouble(line, why)
+        elif source == entry.current:
+            if entry.state is SourceState.LOADING:
+                entry.state = SourceState.FAILED
+            self._report_error(entry, why)
 
-    def ran(self, source: Source, well: Iterable[str], badly: Iterable[str]) -> None:
+    def ran(self, source: Source, succeeded: Iterable[str], failed: Iterable[str]) -> None:
         """Record successful and failed runs by handler name, which may end a trial or cause a rollback."""
-        line = self._lines.get(source.name)
-        if line is None or source != line.current:
+        entry = self._entries.get(source.name)
+        if entry is None or source != entry.current:
             return
-        for name in well:
+        for name in succeeded:
             self.failing.pop(name, None)
-            if name in line.unproven:
-                line.unproven.discard(name)
-                if not line.unproven:
-                    self._prove(line)
-        for name in badly:
+            if name in entry.unproven:
+                entry.unproven.discard(name)
+                if not entry.unproven:
+                    self._end_trial(entry)
+        for name in failed:
             count = self.failing[name] = self.failing.get(name, 0) + 1
-            if count >= RUNS and name in line.unproven:
-                self._go_back(line, name)
+            if count >= RUNS and name in entry.unproven:
+                self._roll_back(entry, name)
                 return
 
     def tick(self, now: float) -> None:
-        for line in self._lines.values():
-            if line.former is not None and now >= line.trial_ends_s:
-                self._prove(line)
+        for entry in self._entries.values():
+            if entry.previous is not None and now >= entry.trial_ends_s:
+                self._end_trial(entry)
 
     # Views.
 
     @property
     def is_watching(self) -> bool:
         """Whether successful runs must be reported as well as failed ones."""
-        return bool(self.failing) or any(line.unproven for line in self._lines.values())
+        return bool(self.failing) or any(entry.unproven for entry in self._entries.values())
 
     def unproven(self) -> frozenset[str]:
         """Return the handlers that are on trial and have not yet had a successful run."""
-        return frozenset(name for line in self._lines.values() for name in line.unproven)
+        return frozenset(name for entry in self._entries.values() for name in entry.unproven)
 
     def in_force(self) -> dict[str, Handler]:
         """Return the active handlers by name, each with its `source` set."""
         found: dict[str, Handler] = {}
-        for line in self._lines.values():
-            for handler in line.declared:
+        for entry in self._entries.values():
+            for handler in entry.declared:
                 owner = found.setdefault(handler.name, handler).source
-                if owner != line.current and handler.name not in line.doubled:
-                    line.doubled.add(handler.name)
+                if owner != entry.current and handler.name not in entry.reported_duplicates:
+                    entry.reported_duplicates.add(handler.name)
                     why = f"handler {handler.name!r} is ignored, because {owner} already has a handler with that name"
-                    self._trouble(line, why)
+                    self._report_error(entry, why)
         return found
 
     @property
     def for_functions(self) -> Source:
         """The source whose runners run submitted functions."""
-        lines = self._lines.values()
-        usable = (line.current for line in lines if line.state is not SourceState.DISABLED)
+        entries = self._entries.values()
+        usable = (entry.current for entry in entries if entry.state is not SourceState.DISABLED)
         return next((source for source in usable if source.kind is Kind.PYTHON), PLAIN)
 
     @property
     def is_settled(self) -> bool:
         """Whether every source has either loaded or failed to load."""
-        return all(line.state is not SourceState.LOADING for line in self._lines.values())
+        return all(entry.state is not SourceState.LOADING for entry in self._entries.values())
 
     @property
     def is_any_ready(self) -> bool:
-        return any(line.state is SourceState.READY for line in tuple(self._lines.values()))
+        return any(entry.state is SourceState.READY for entry in tuple(self._entries.values()))
 
     def statistics(self, in_force: Mapping[str, Handler]) -> list[SourceStatistics]:
         return [
             SourceStatistics(
-                source=line.current,
-                state=line.state,
-                handlers=tuple(name for name, handler in in_force.items() if handler.source == line.current),
-                why=line.why,
-                newest=line.newest or line.current.version,
-                is_loading=line.coming is not None or line.state is SourceState.LOADING,
+                source=entry.current,
+                state=entry.state,
+                handlers=tuple(name for name, handler in in_force.items() if handler.source == entry.current),
+                why=entry.why,
+                newest=entry.newest or entry.current.version,
+                is_loading=entry.incoming is not None or entry.state is SourceState.LOADING,
             )
-            for line in self._lines.values()
+            for entry in self._entries.values()
         ]
 
     # State changes.
 
-    def _take_over(self, line: _Line, own: tuple[Handler, ...], now: float) -> None:
-        assert line.coming is not None
-        if line.former is None:
-            line.former, line.former_declared = line.current, line.declared
+    def _take_over(self, entry: _SourceEntry, handlers: tuple[Handler, ...], now: float) -> None:
+        assert entry.incoming is not None
+        if entry.previous is None:
+            entry.previous, entry.previous_declared = entry.current, entry.declared
         else:  # the current version is still on trial, so the former one remains the rollback target
-            self._leave(line.current)
-        before = {handler.name for handler in line.former_declared}
+            self._retire(entry.current)
+        previous_names = {handler.name for handler in entry.previous_declared}
         failed_before = {name for name, count in self.failing.items() if count >= RUNS}
-        line.current, line.coming, line.declared, line.why = line.coming, None, own, ""
-        line.unproven = ({handler.name for handler in own} & before) - failed_before
-        line.state, line.trial_ends_s = SourceState.ON_TRIAL, now + TRIAL_S
-        for name in before:
+        entry.current, entry.incoming, entry.declared, entry.why = entry.incoming, None, handlers, ""
+        entry.unproven = ({handler.name for handler in handlers} & previous_names) - failed_before
+        entry.state, entry.trial_ends_s = SourceState.ON_TRIAL, now + TRIAL_S
+        for name in previous_names:
             self.failing.pop(name, None)
-        if not (line.unproven and line.has_trial):
-            self._prove(line)
+        if not (entry.unproven and entry.has_trial):
+            self._end_trial(entry)
 
-    def _prove(self, line: _Line) -> None:
-        self._leave(line.former)
-        line.former, line.former_declared, line.state = None, (), SourceState.READY
-        line.unproven.clear()
+    def _end_trial(self, entry: _SourceEntry) -> None:
+        self._retire(entry.previous)
+        entry.previous, entry.previous_declared, entry.state = None, (), SourceState.READY
+        entry.unproven.clear()
 
-    def _go_back(self, line: _Line, name: str) -> None:
-        assert line.former is not None
-        refused = line.current
-        self._leave(refused)
-        line.current, line.declared, line.state = line.former, line.former_declared, SourceState.READY
-        line.former, line.former_declared = None, ()
-        line.unproven.clear()
+    def _roll_back(self, entry: _SourceEntry, name: str) -> None:
+        assert entry.previous is not None
+        rejected = entry.current
+        self._retire(rejected)
+        entry.current, entry.declared, entry.state = entry.previous, entry.previous_declared, SourceState.READY
+        entry.previous, entry.previous_declared = None, ()
+        entry.unproven.clear()
         self.failing.pop(name, None)
         why = f"the first {RUNS} runs of {name!r} all failed"
-        self._trouble(line, f"version {refused.version} was rolled back to version {line.current.version}: {why}")
+        self._report_error(
+            entry, f"version {rejected.version} was rolled back to version {entry.current.version}: {why}"
+        )
 
-    def _leave(self, source: Source | None) -> None:
+    def _retire(self, source: Source | None) -> None:
         if source is not None:
             self.leaving.append(source)
 
-    def _trouble(self, line: _Line, why: str) -> None:
-        if line.why != why:
-            line.why = why
-            self.troubles.append(f"handlers of {line.current.name}: {why}")
+    def _report_error(self, entry: _SourceEntry, why: str) -> None:
+        if entry.why != why:
+            entry.why = why
+            self.troubles.append(f"handlers of {entry.current.name}: {why}")

@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 
 def read_check(
-    name: str, given: CheckGiven | None, *, when: str, timeout_s: float, settle_s: float | None
+    name: str, option_value: CheckGiven | None, *, when: str, timeout_s: float, settle_s: float | None
 ) -> tuple[Check | None, CheckTerms | None]:
     """Return the check of handler `name` and its settings. Raises `HandlerError` for invalid options.
 
     If `settle_s` is `None`, the check's own value applies.
     """
     parsed = parse_check_when(name, when)
-    if given is None:
+    if option_value is None:
         if settle_s is not None or parsed is not CheckWhen.RECOVERY:
             option = "settle_s" if settle_s is not None else "check_when"
             raise HandlerError(f"handler {name!r}: {option} requires a check; add check=, or remove {option}")
@@ -34,7 +34,7 @@ def read_check(
     from quorate.executor.checks.answer import require_settle
     from quorate.executor.checks.callback_check import as_check, is_coroutine
 
-    check = as_check(given)
+    check = as_check(option_value)
     settle_s = check.settle_s if settle_s is None else settle_s
     require_settle(f"handler {name!r}: {check!r}", is_fencing=check.is_fencing, settle_s=settle_s)
     terms = CheckTerms(

@@ -126,20 +126,20 @@ class Handler:
                 f"handler {self.name!r} is {own}, so its tasks cannot be {wanted}; only tasks of at-least-once "
                 "handlers can request another guarantee"
             )
-        promised = wanted or own
-        if promised is Guarantee.EXACTLY_ONCE:
-            require_check(self.name, promised, has_check=self.check is not None)
-        return promised
+        effective = wanted or own
+        if effective is Guarantee.EXACTLY_ONCE:
+            require_check(self.name, effective, has_check=self.check is not None)
+        return effective
 
     def check_handler(self) -> Handler | None:
         """Return the declaration under which the executor runs this handler's check, or `None` without a check."""
         if self.check is None:
             return None
-        waits = self.lane is not None and self.lane.resource is Resource.IO
+        is_io_bound = self.lane is not None and self.lane.resource is Resource.IO
         return replace(
             self,
             name=check_name(self.name),
-            lane=Lane.IO_SHORT if waits else None,
+            lane=Lane.IO_SHORT if is_io_bound else None,
             guarantee=None,
             timeout_s=self.check.timeout_s,
             is_async=self.check.is_async,

@@ -22,7 +22,7 @@ class NoHttpAnswer(Exception):
     """No valid HTTP response was received."""
 
 
-class _HungUp(NoHttpAnswer):
+class _ClosedBeforeResponse(NoHttpAnswer):
     """The server closed the connection before sending a status and headers."""
 
 
@@ -46,35 +46,35 @@ class Connections:
         self._host, self._port, self._tls = host, port, tls
         self._body_bytes_max = body_bytes_max
         # Idle connections. The pool grows to the peak number of concurrent requests.
-        self._resting: list[_Connection] = []
+        self._idle: list[_Connection] = []
 
     async def ask(self, request: bytes) -> HttpAnswer:
         """Send a complete request, which must be safe to send twice, and return the response.
 
         Raises `OSError` if the connection fails, and `NoHttpAnswer` if there is no valid response.
         """
-        while self._resting:
-            connection = self._resting.pop()
+        while self._idle:
+            connection = self._idle.pop()
             if connection.is_open:
                 # The server may have just closed this idle connection. If so, retry on a new one.
-                with contextlib.suppress(_HungUp):
-                    return await self._ask(connection, request)
+                with contextlib.suppress(_ClosedBeforeResponse):
+                    return await self._send_on(connection, request)
                 break
         _, connection = await asyncio.get_running_loop().create_connection(
             lambda: _Connection(self._body_bytes_max), self._host, self._port, ssl=self._tls
         )
-        return await self._ask(connection, request)
+        return await self._send_on(connection, request)
 
-    async def _ask(self, connection: _Connection, request: bytes) -> HttpAnswer:
-        answer = await connection.ask(request)
+    async def _send_on(self, connection: _Connection, request: bytes) -> HttpAnswer:
+        response = await connection.ask(request)
         if connection.is_open:
-            self._resting.append(connection)
-        return answer
+            self._idle.append(connection)
+        return response
 
     def close(self) -> None:
         """Close the idle connections."""
-        while self._resting:
-            self._resting.pop().close()
+        while self._idle:
+            self._idle.pop().close()
 
 
 class _Connection(asyncio.Protocol):
@@ -85,7 +85,7 @@ class _Connection(asyncio.Protocol):
     def __init__(self, body_bytes_max: int) -> None:
         self._body_bytes_max = body_bytes_max
         self._parser = httptools.HttpResponseParser(self)
-        self._waiting: asyncio.Future[HttpAnswer] | None = None
+        self._response: asyncio.Future[HttpAnswer] | None = None
         self._status = self._head_bytes = 0
         self._headers: dict[str, str] = {}
         self._body = bytearray()
@@ -96,17 +96,17 @@ class _Connection(asyncio.Protocol):
         return not self._transport.is_closing()
 
     async def ask(self, request: bytes) -> HttpAnswer:
-        self._begin()
+        self._reset()
         self._head_bytes = 0
-        self._waiting = asyncio.get_running_loop().create_future()
+        self._response = asyncio.get_running_loop().create_future()
         self._transport.write(request)
         try:
-            return await self._waiting
+            return await self._response
         except asyncio.CancelledError:
             self._transport.abort()
             raise
         finally:
-            self._waiting = None
+            self._response = None
 
     def close(self) -> None:
         self._transport.abort()
@@ -117,7 +117,7 @@ class _Connection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports do not inherit from it
 
     def data_received(self, data: bytes) -> None:
-        if self._waiting is None:  # no request is pending
+        if self._response is None:  # no request is pending
             self._transport.abort()
             return
         try:
@@ -131,17 +131,17 @@ class _Connection(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         if error is None and self._ends_with_connection:
-            self._answer()
+            self._deliver()
         elif self._status:
             self._fail(NoHttpAnswer("the server closed the connection in the middle of its response"))
         else:
-            self._fail(_HungUp("the server closed the connection" if error is None else str(error)))
+            self._fail(_ClosedBeforeResponse("the server closed the connection" if error is None else str(error)))
 
     # Parser callbacks.
 
     def on_message_begin(self) -> None:
         # A second response to one request must not be delivered to the next request.
-        if self._waiting is None or self._waiting.done():
+        if self._response is None or self._response.done():
             self._transport.abort()
 
     def on_header(self, name: bytes, value: bytes) -> None:
@@ -154,27 +154,27 @@ class _Connection(asyncio.Protocol):
     def on_body(self, part: bytes) -> None:
         self._body += part
         if len(self._body) > self._body_bytes_max:
-            self._answer()
+            self._deliver()
             self._transport.abort()
 
     def on_message_complete(self) -> None:
         if self._status < 200:  # an informational response; the final one follows
-            self._begin()
+            self._reset()
             return
-        self._answer()
+        self._deliver()
         if not self._parser.should_keep_alive():
             self._transport.close()
 
-    def _begin(self) -> None:
+    def _reset(self) -> None:
         """Reset the state for a new response."""
         self._status, self._headers, self._body = 0, {}, bytearray()
         self._ends_with_connection = False
 
-    def _answer(self) -> None:
-        if self._waiting is not None and not self._waiting.done():
-            self._waiting.set_result(HttpAnswer(status=self._status, headers=self._headers, body=bytes(self._body)))
+    def _deliver(self) -> None:
+        if self._response is not None and not self._response.done():
+            self._response.set_result(HttpAnswer(status=self._status, headers=self._headers, body=bytes(self._body)))
 
     def _fail(self, why: NoHttpAnswer) -> None:
-        if self._waiting is not None and not self._waiting.done():
-            self._waiting.set_exception(why)
+        if self._response is not None and not self._response.done():
+            self._response.set_exception(why)
         self._transport.abort()

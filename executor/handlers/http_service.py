@@ -52,10 +52,10 @@ from quorate.executor.retries import AFTER_MAX_S, Retry
 TIMEOUT_S = 60.0
 TEXT_CHARS_MAX = 300  # of a response body that is quoted in an error message
 BODY_BYTES_MAX = PAYLOAD_BYTES_MAX
-_ASKS_FOR_PATIENCE = frozenset({409, 425, 429, 503})
-_PASSES = frozenset({408, 409, 425, 429})
+_RETRY_AFTER_STATUSES = frozenset({409, 425, 429, 503})
+_TRANSIENT_STATUSES = frozenset({408, 409, 425, 429})
 _OPTIONS = {"timeout_s": float, "max_running": int}
-_SETTING = "QUORATE_HTTP_AUTHORIZATION_"
+_AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"
 
 
 class ServiceFailed(Exception):
@@ -70,8 +70,8 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
     """Return a handler for each `NAME=URL` string. Raises `HandlerLoadError`."""
     found: dict[str, RegisteredHandler] = {}
     for part in parts:
-        name, _, place = part.partition("=")
-        url, _, options = place.partition("#")
+        name, _, target = part.partition("=")
+        url, _, options = target.partition("#")
         try:
             declaration = Handler(
                 name=name,
@@ -80,7 +80,7 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
                 retry=Retry(never=(ServiceRefused,)),
                 **{"timeout_s": TIMEOUT_S, **_read_options(options)},
             )
-            authorization = os.environ.get(_setting_of(name))
+            authorization = os.environ.get(_authorization_variable(name))
             service = HttpService(name, url, authorization, timeout_s=declaration.timeout_s or TIMEOUT_S)
         except HandlerError as error:
             # The message omits the URL, which may contain a password or an API key.
@@ -89,9 +89,9 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
     return found
 
 
-def _setting_of(service: str) -> str:
+def _authorization_variable(service: str) -> str:
     """Return the name of the environment variable with a service's authorization."""
-    return _SETTING + re.sub(r"\W", "_", service).upper()
+    return _AUTHORIZATION_PREFIX + re.sub(r"\W", "_", service).upper()
 
 
 def _read_options(text: str) -> dict[str, Any]:
@@ -119,8 +119,8 @@ class HttpService:
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise HandlerError("expected NAME=URL, with an http or https URL")
         if "@" in parts.netloc:
-            raise HandlerError(f"the URL must not contain credentials; set {_setting_of(name)} instead")
-        self._shown = f"{parts.scheme}://{parts.netloc}{parts.path}"
+            raise HandlerError(f"the URL must not contain credentials; set {_authorization_variable(name)} instead")
+        self._display_url = f"{parts.scheme}://{parts.netloc}{parts.path}"
         tls = ssl.create_default_context() if parts.scheme == "https" else None
         port = port or (80 if tls is None else 443)
         self._connections = Connections(parts.hostname, port, tls, body_bytes_max=BODY_BYTES_MAX)
@@ -142,7 +142,7 @@ class HttpService:
         self._head = "\r\n".join(head)
 
     async def __call__(self, *args: Any, context: Context, **kwargs: Any) -> Any:
-        body = _encoded(args, kwargs)
+        body = _encode_body(args, kwargs)
         trace = f"traceparent: {context.trace}\r\n" if context.trace else ""
         head = (
             f"{self._head}\r\nIdempotency-Key: {public_identity(context, '')}\r\nQuorate-Attempt: {context.attempt}\r\n"
@@ -150,33 +150,34 @@ class HttpService:
         )
         try:
             with context.io("http"):
-                answer = await self._connections.ask(head.encode() + body)
+                response = await self._connections.ask(head.encode() + body)
         except (OSError, NoHttpAnswer) as error:
-            raise ServiceFailed(f"{self._shown} did not answer: {error}") from None
-        return self._judge(answer.status, answer.headers, answer.body)
+            raise ServiceFailed(f"{self._display_url} did not answer: {error}") from None
+        return self._result_or_raise(response.status, response.headers, response.body)
 
-    def _judge(self, status: int, headers: Mapping[str, str], answer: bytes) -> Any:
+    def _result_or_raise(self, status: int, headers: Mapping[str, str], body: bytes) -> Any:
         if 200 <= status < 300:
-            if len(answer) > BODY_BYTES_MAX:
+            if len(body) > BODY_BYTES_MAX:
                 raise ServiceRefused(
-                    f"{self._shown} succeeded with status {status}, but its response has more than {BODY_BYTES_MAX} bytes"
+                    f"{self._display_url} succeeded with status {status}, but its response has more than "
+                    f"{BODY_BYTES_MAX} bytes"
                 )
-            return _decoded(headers.get("content-type", ""), answer)
-        text = answer[:TEXT_CHARS_MAX].decode("utf-8", "replace").strip()
-        said = f"{self._shown} answered {status}" + (f": {text}" if text else "")
-        if status in _ASKS_FOR_PATIENCE:
+            return _decode_body(headers.get("content-type", ""), body)
+        text = body[:TEXT_CHARS_MAX].decode("utf-8", "replace").strip()
+        message = f"{self._display_url} answered {status}" + (f": {text}" if text else "")
+        if status in _RETRY_AFTER_STATUSES:
             after_s = seconds_of(headers.get("retry-after", ""), time.time())
             if after_s is not None:
-                raise RetryLater(after_s, said)
-        if status in _PASSES or status >= 500:
-            raise ServiceFailed(said)
+                raise RetryLater(after_s, message)
+        if status in _TRANSIENT_STATUSES or status >= 500:
+            raise ServiceFailed(message)
         if 300 <= status < 400:
-            said = (
-                f"{self._shown} answered {status} with a redirect to "
+            message = (
+                f"{self._display_url} answered {status} with a redirect to "
                 f"{headers.get('location', 'an unspecified location')}; redirects are not followed, so configure that "
                 "URL instead"
             )
-        raise ServiceRefused(said)
+        raise ServiceRefused(message)
 
 
 def seconds_of(retry_after: str, now_s: float) -> float | None:
@@ -193,17 +194,17 @@ def seconds_of(retry_after: str, now_s: float) -> float | None:
     return min(max(0.0, moment.timestamp() - now_s), AFTER_MAX_S)
 
 
-def _encoded(args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
+def _encode_body(args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
     if args and kwargs:
         raise ServiceRefused("an HTTP service takes either keyword arguments or positional arguments, not both")
     value = kwargs if kwargs or not args else args[0] if len(args) == 1 else args
     try:
-        return json.dumps(value, default=_plain, allow_nan=False).encode()
+        return json.dumps(value, default=_json_default, allow_nan=False).encode()
     except (TypeError, ValueError) as error:
         raise ServiceRefused(f"the arguments cannot be encoded as JSON: {error}") from None
 
 
-def _plain(value: object) -> str:
+def _json_default(value: object) -> str:
     if isinstance(value, datetime):
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
@@ -211,13 +212,13 @@ def _plain(value: object) -> str:
     raise TypeError(f"{type(value).__name__} is not JSON serializable; send bytes as base64 text")
 
 
-def _decoded(content_type: str, answer: bytes) -> Any:
-    if not answer:
+def _decode_body(content_type: str, body: bytes) -> Any:
+    if not body:
         return None
     kind = content_type.partition(";")[0].strip().lower()
     if kind == "application/json" or kind.endswith("+json"):
         try:
-            return json.loads(answer)
+            return json.loads(body)
         except ValueError:
-            return answer.decode("utf-8", "replace")
-    return answer.decode("utf-8", "replace") if kind.startswith("text/") else answer
+            return body.decode("utf-8", "replace")
+    return body.decode("utf-8", "replace") if kind.startswith("text/") else body

@@ -1,7 +1,7 @@
 """Applies the decorators that are written above `@handler`.
 
-`@handler` registers the function that it is given, so it cannot see a decorator above it. Once the module is loaded, the function's name
-is bound to the outermost wrapper, which is what a direct call runs. Tasks run the same wrapper.
+`@handler` registers the function that it is given, so it cannot see a decorator above it. Once the module is loaded,
+the function's name is bound to the outermost wrapper, which is what a direct call runs. Tasks run the same wrapper.
 """
 
 from __future__ import annotations
@@ -45,8 +45,9 @@ def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
         return declared  # the wrapper is a handler of its own
     if not (inspect.isroutine(outer) or hasattr(outer, "__wrapped__")):
         raise HandlerError(
-            f"handler {declared.declaration.name!r}: the decorator above @handler replaces {qualified_name(inner)} with a "
-            f"{type(outer).__name__} object, and tasks would bypass it; put @handler first, or declare a separate function as the handler"
+            f"handler {declared.declaration.name!r}: the decorator above @handler replaces {qualified_name(inner)} "
+            f"with a {type(outer).__name__} object, and tasks would bypass it; put @handler first, or declare a "
+            "separate function as the handler"
         )
     parameters = parameters_of(outer) if declared.declaration.batch is None else declared.declaration.parameters
     declaration = replace(declared.declaration, is_async=inspect.iscoroutinefunction(outer), parameters=parameters)
@@ -61,17 +62,18 @@ def _bound_to_name_of(function: object) -> object:
 
 
 def _wraps(outer: object, inner: object) -> bool:
+    """Return whether `outer` refers to `inner`, directly or through other functions (a breadth-first search)."""
     layer, seen = [outer], {id(outer)}
     for _ in range(LAYERS_MAX):
-        held = {id(each): each for one in layer for each in _held_by(one) if callable(each)}
-        if id(inner) in held:
+        referenced = {id(each): each for one in layer for each in _referenced_by(one) if callable(each)}
+        if id(inner) in referenced:
             return True
-        layer = [each for number, each in held.items() if number not in seen and not inspect.isclass(each)]
-        seen |= held.keys()
+        layer = [each for number, each in referenced.items() if number not in seen and not inspect.isclass(each)]
+        seen |= referenced.keys()
     return False
 
 
-def _held_by(wrapper: Any) -> Iterator[object]:
+def _referenced_by(wrapper: Any) -> Iterator[object]:
     """Yield the objects that a wrapper may call. Not every decorator uses `functools.wraps`."""
     if hasattr(wrapper, "__wrapped__"):
         yield wrapper.__wrapped__

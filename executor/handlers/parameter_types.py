@@ -27,9 +27,9 @@ class ParameterTypes:
         registered = registered.checked or registered
         self.converts_all = registered.converts_all
         self._module = registered.declaration.module or getattr(registered.function, "__module__", None) or ""
-        signature = None if registered.declaration.batch else registered.signature  # that of a batch is not a task's
-        known = () if signature is None else signature.parameters.values()
-        self._parameters = [one for one in known if not (registered.is_declared and one.name == "context")]
+        signature = None if registered.declaration.batch else registered.signature  # a batch handler takes a list
+        declared = () if signature is None else signature.parameters.values()
+        self._parameters = [one for one in declared if not (registered.is_declared and one.name == "context")]
         self._positional = [one for one in self._parameters if one.kind in _POSITIONAL]
         self._named = {one.name: one for one in self._parameters if one.kind in _NAMED}
         self._by_kind = {one.kind: one for one in self._parameters}  # for *args and **kwargs
@@ -41,11 +41,15 @@ class ParameterTypes:
         `typed` has the positions and names of the arguments that contained a model. An argument that matches no
         parameter is left alone, and the call reports the mismatch.
         """
-        for at, value in enumerate(args):
-            if at < len(self._positional):
-                args[at] = self._converted(self._positional[at].name, value, self._positional[at], at in typed)
-            elif rest := self._by_kind.get(Parameter.VAR_POSITIONAL):
-                args[at] = self._converted(f"{rest.name}[{at - len(self._positional)}]", value, rest, at in typed)
+        for index, value in enumerate(args):
+            if index < len(self._positional):
+                args[index] = self._converted(
+                    self._positional[index].name, value, self._positional[index], index in typed
+                )
+            elif variadic := self._by_kind.get(Parameter.VAR_POSITIONAL):
+                args[index] = self._converted(
+                    f"{variadic.name}[{index - len(self._positional)}]", value, variadic, index in typed
+                )
         for name, value in kwargs.items():
             if parameter := self._named.get(name) or self._by_kind.get(Parameter.VAR_KEYWORD):
                 kwargs[name] = self._converted(name, value, parameter, name in typed)

@@ -14,9 +14,9 @@ from functools import lru_cache
 from typing import Any
 
 TEXT_CHARS_MAX = 2000  # a longer signature is not reported, so every call is accepted
-REMEMBERED_CHARS_MAX = 500  # verdicts are cached for calls whose keyword names total at most this length
-_MARKS: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
-_KINDS = {mark: kind for kind, mark in _MARKS.items()}
+CACHED_CHARS_MAX = 500  # results are cached for calls whose keyword names total at most this length
+_PREFIXES: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
+_KINDS = {prefix: kind for kind, prefix in _PREFIXES.items()}
 
 
 def parameters_of(function: Callable[..., Any]) -> str | None:
@@ -27,7 +27,7 @@ def parameters_of(function: Callable[..., Any]) -> str | None:
         signature = inspect.signature(function, follow_wrapped=False)
     except (TypeError, ValueError):
         return None
-    text = _text(one for one in signature.parameters.values() if one.name != "context")
+    text = _format(parameter for parameter in signature.parameters.values() if parameter.name != "context")
     return text if len(text) <= TEXT_CHARS_MAX else None
 
 
@@ -36,13 +36,13 @@ def misfit(parameters: str | None, positional: int, names: Sequence[str]) -> str
 
     `positional` is the number of positional arguments, and `names` are the keyword arguments.
     """
-    if sum(map(len, names)) > REMEMBERED_CHARS_MAX:
+    if sum(map(len, names)) > CACHED_CHARS_MAX:
         return _misfit(parameters, positional, tuple(names))
-    return _known_misfit(parameters, positional, tuple(names))
+    return _cached_misfit(parameters, positional, tuple(names))
 
 
 def _misfit(parameters: str | None, positional: int, names: tuple[str, ...]) -> str | None:
-    signature = None if parameters is None else _signature(parameters)
+    signature = None if parameters is None else _parse(parameters)
     if signature is None:
         return None
     try:
@@ -52,48 +52,53 @@ def _misfit(parameters: str | None, positional: int, names: tuple[str, ...]) -> 
     return None
 
 
-_known_misfit = lru_cache(maxsize=4096)(_misfit)
+_cached_misfit = lru_cache(maxsize=4096)(_misfit)
 
 
 def takes_by_name(parameters: str | None, name: str) -> bool:
     """Return whether `name` is an explicit keyword parameter (not `**kwargs`), or the signature is unknown."""
-    signature = None if parameters is None else _signature(parameters)
+    signature = None if parameters is None else _parse(parameters)
     return signature is None or (
         name in signature.parameters
-        and signature.parameters[name].kind not in (*_MARKS, inspect.Parameter.POSITIONAL_ONLY)
+        and signature.parameters[name].kind not in (*_PREFIXES, inspect.Parameter.POSITIONAL_ONLY)
     )
 
 
-def _text(parameters: Iterable[inspect.Parameter]) -> str:
-    words: list[str] = []
-    before: Any = inspect.Parameter.POSITIONAL_OR_KEYWORD
-    for one in parameters:
-        if before is one.POSITIONAL_ONLY and one.kind is not before:
-            words.append("/")
-        if one.kind is one.KEYWORD_ONLY and before not in (one.KEYWORD_ONLY, one.VAR_POSITIONAL):
-            words.append("*")
-        words.append(_MARKS.get(one.kind, "") + one.name + ("" if one.default is one.empty else "="))
-        before = one.kind
-    return ", ".join([*words, "/"] if before is inspect.Parameter.POSITIONAL_ONLY else words)
+def _format(parameters: Iterable[inspect.Parameter]) -> str:
+    tokens: list[str] = []
+    previous_kind: Any = inspect.Parameter.POSITIONAL_OR_KEYWORD
+    for parameter in parameters:
+        if previous_kind is parameter.POSITIONAL_ONLY and parameter.kind is not previous_kind:
+            tokens.append("/")
+        if parameter.kind is parameter.KEYWORD_ONLY and previous_kind not in (
+            parameter.KEYWORD_ONLY,
+            parameter.VAR_POSITIONAL,
+        ):
+            tokens.append("*")
+        tokens.append(
+            _PREFIXES.get(parameter.kind, "") + parameter.name + ("" if parameter.default is parameter.empty else "=")
+        )
+        previous_kind = parameter.kind
+    return ", ".join([*tokens, "/"] if previous_kind is inspect.Parameter.POSITIONAL_ONLY else tokens)
 
 
 @lru_cache(maxsize=4096)
-def _signature(text: str) -> inspect.Signature | None:
+def _parse(text: str) -> inspect.Signature | None:
     """Parse a signature, or return `None` if the text is damaged or in the format of a later version."""
     kind: Any = inspect.Parameter.POSITIONAL_OR_KEYWORD
     parameters: list[inspect.Parameter] = []
     try:
-        for word in filter(None, text.split(", ")):
-            if word == "/":
-                parameters = [one.replace(kind=one.POSITIONAL_ONLY) for one in parameters]
-            elif word == "*":
+        for token in filter(None, text.split(", ")):
+            if token == "/":
+                parameters = [parameter.replace(kind=parameter.POSITIONAL_ONLY) for parameter in parameters]
+            elif token == "*":
                 kind = inspect.Parameter.KEYWORD_ONLY
             else:
-                name = word.lstrip("*")
-                own = _KINDS.get(word[: len(word) - len(name)], kind)
+                name = token.lstrip("*")
+                own_kind = _KINDS.get(token[: len(token) - len(name)], kind)
                 default = None if name.endswith("=") else inspect.Parameter.empty
-                parameters.append(inspect.Parameter(name.removesuffix("="), own, default=default))
-                kind = inspect.Parameter.KEYWORD_ONLY if own is inspect.Parameter.VAR_POSITIONAL else kind
+                parameters.append(inspect.Parameter(name.removesuffix("="), own_kind, default=default))
+                kind = inspect.Parameter.KEYWORD_ONLY if own_kind is inspect.Parameter.VAR_POSITIONAL else kind
         return inspect.Signature(parameters)
     except ValueError:
         return None

@@ -163,24 +163,27 @@ def handler(
     def declare(target: F) -> F:
         if not callable(target):
             raise HandlerError(f"@handler must decorate a function, but {target!r} cannot be called")
-        chosen = name if name is not None else str(getattr(target, "__name__", ""))
-        if chosen.startswith(CHECK_OF):
+        handler_name = name if name is not None else str(getattr(target, "__name__", ""))
+        if handler_name.startswith(CHECK_OF):
             raise HandlerError(
-                f"handler {chosen!r}: names that start with {CHECK_OF!r} are reserved for checks; choose another name"
+                f"handler {handler_name!r}: names that start with {CHECK_OF!r} are reserved for checks; "
+                "choose another name"
             )
         signature = inspect.signature(target)
         if batch is not None and convert:
             raise HandlerError(
-                f"handler {chosen!r}: a batch handler has no annotations for its tasks, so convert=True has no effect; "
-                "pass each argument to quorate.convert"
+                f"handler {handler_name!r}: a batch handler has no annotations for its tasks, so convert=True has "
+                "no effect; pass each argument to quorate.convert"
             )
         if batch is not None:
-            require_list_parameter(chosen, signature)
-        asked, terms = read_check(chosen, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s)
+            require_list_parameter(handler_name, signature)
+        parsed_check, terms = read_check(
+            handler_name, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s
+        )
         declaration = Handler(
-            name=chosen,
-            lane=None if lane is None else parse_lane(chosen, lane),
-            guarantee=parse_guarantee(chosen, guarantee),
+            name=handler_name,
+            lane=None if lane is None else parse_lane(handler_name, lane),
+            guarantee=parse_guarantee(handler_name, guarantee),
             timeout_s=timeout_s,
             version=version,
             is_async=inspect.iscoroutinefunction(target),
@@ -196,21 +199,21 @@ def handler(
             batch=batch,
             module=getattr(target, "__module__", None) or "",
         )
-        known = _registered.get(chosen)
-        if known is not None and qualified_name(known.function) != qualified_name(target):
+        existing = _registered.get(handler_name)
+        if existing is not None and qualified_name(existing.function) != qualified_name(target):
             raise HandlerError(
-                f"two handlers are named {chosen!r}: {qualified_name(known.function)} and {qualified_name(target)}; "
-                "give one of them another name with @handler(name=...)"
+                f"two handlers are named {handler_name!r}: {qualified_name(existing.function)} and "
+                f"{qualified_name(target)}; give one of them another name with @handler(name=...)"
             )
-        _registered[chosen] = RegisteredHandler(
+        _registered[handler_name] = RegisteredHandler(
             declaration=declaration,
             function=target,
             signature=signature,
             wants_context="context" in signature.parameters,
-            check=asked,
+            check=parsed_check,
             converts_all=convert,
         )
-        note_function(target, chosen, declaration.parameters, declaration.module)
+        note_function(target, handler_name, declaration.parameters, declaration.module)
         return target
 
     return declare if function is None else declare(function)

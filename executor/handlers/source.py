@@ -3,7 +3,7 @@
 An executor can have many sources, such as Python modules, a version of a plugin, a jar or a C library.
 
 - Only runners load a source, so user code cannot harm the node or the fork server. Those know only the `Source` value,
-  and the node learns of its handlers from a runner's hello.
+  and the node learns of its handlers from a runner's first message.
 - Each source has its own runners. A JVM therefore runs only where jars do, and two plugins can use different versions
   of a library.
 - A source is immutable. New code is a new source with the same name and a different `version`.

@@ -1,9 +1,12 @@
 """Classifies one handler and kind as CPU-bound or I/O-bound, and as short or long (core).
 
-A label starts *open*, which means provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or
-represent 100 runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to
-short only after minutes, and between CPU and I/O only after three windows agree. A wrong "short" delays other tasks,
-whereas a wrong "long" delays only the handler's own.
+The result is the handler's *label*, which selects its lane. The *cutoff* is the highest p95 run time that counts as
+short, and an *overrun* is a run that takes more than twice the cutoff.
+
+A label starts as provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or represent 100
+runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to short only after
+minutes, and between CPU and I/O only after three windows agree. A wrong "short" delays other tasks, whereas a wrong
+"long" delays only the handler's own.
 
 The ratio of CPU time to wall time alone would mislead: next to a busy thread in the same process, pure computation
 shows 0.3 and native code 0.05. A coroutine counts as I/O-bound until it blocks its event loop.
@@ -20,24 +23,24 @@ from quorate.executor.task import Resource, Sample
 SETTLED_SAMPLES = 50
 SETTLED_FEW_SAMPLES = 10
 SETTLED_FEW_S = 10.0  # long runs are more informative, and 50 of them may take an hour
-SETTLED_FEW_AMONG = 100  # runs; only very short handlers are sampled rather than measured in every run
+SETTLED_FEW_RUNS = 100  # runs; only very short handlers are sampled rather than measured in every run
 
 # A run with this much CPU time delays others, so it counts as I/O-bound only if it is almost always blocked.
-CPU_S = 0.020
-SHARE_CPU, SHARE_CPU_HARDLY = 0.5, 0.05
+HEAVY_CPU_S = 0.020
+CPU_SHARE_MAX, HEAVY_CPU_SHARE_MAX = 0.5, 0.05
 BLOCKED_MIN_S = 0.001  # with less blocked time, additional threads would only compete for one core
 
 OVERRUNS, OVERRUNS_AMONG = 3, 100  # 3 overruns within 100 runs make a handler long
 OVERRUN_SHARE = OVERRUNS / OVERRUNS_AMONG
-# Fewer overruns suffice while the label is open: they are a larger share of the runs, and there may be no slot for a
-# third run until they end.
-OPEN_OVERRUNS = 2
+# Fewer overruns suffice while the label is provisional: they are a larger share of the runs, and there may be no slot
+# for a third run until they end.
+PROVISIONAL_OVERRUNS = 2
 CALM_S, CALM_SAMPLES = 300.0, 50  # required before a long handler becomes short again
 CALM_SHARE = 0.005  # well below OVERRUN_SHARE, or the label would immediately change back to long
-OPEN_S = 600.0  # an overrun whose end was never reported is forgotten after this time
-CAREFUL_S = 10.0  # tasks are not batched for this long after an overrun
+OVERRUN_EXPIRY_S = 600.0  # an overrun whose end was never reported is forgotten after this time
+UNBATCHED_S = 10.0  # tasks are not batched for this long after an overrun
 
-WINDOW_S, WINDOW_SAMPLES, WINDOWS = 30.0, 10, 3
+WINDOW_S, WINDOW_SAMPLES, WINDOWS = 30.0, 10, 3  # this many windows must agree on a change between CPU and I/O
 
 STEP_S = 0.020  # a longer coroutine step counts as blocking the event loop
 SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100
@@ -47,17 +50,17 @@ QUICK_RUNS = 300
 
 def resource_of(cpu_s: float, blocked_s: float) -> Resource:
     """Classify a handler as CPU-bound or I/O-bound from its mean CPU time and blocked time."""
-    share = SHARE_CPU if cpu_s < CPU_S else SHARE_CPU_HARDLY
-    waits = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
-    return Resource.IO if waits else Resource.CPU
+    share = CPU_SHARE_MAX if cpu_s < HEAVY_CPU_S else HEAVY_CPU_SHARE_MAX
+    is_io_bound = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
+    return Resource.IO if is_io_bound else Resource.CPU
 
 
 class Classifier:
     """Derives the label of one handler and kind from its runs.
 
     Attributes:
-        leaves_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
-        is_careful: A run has recently overrun, so tasks are sent one at a time.
+        blocks_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
+        overran_recently: A run has recently overrun, so tasks are sent one at a time.
     """
 
     def __init__(self, *, is_async: bool, now: float) -> None:
@@ -67,20 +70,20 @@ class Classifier:
         self.is_long = False
         self.is_settled = False
         self._is_async = is_async
-        self.is_careful = False
-        self.leaves_loop = False
+        self.overran_recently = False
+        self.blocks_loop = False
         self.why = "nothing measured yet"
-        self._ordinal = 0  # counts measured runs and unfinished overruns
+        self._run_number = 0  # counts measured runs and unfinished overruns
         self._overruns: deque[int] = deque(maxlen=OVERRUNS)
         self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)
         self._quick_runs, self._quick_runs_wanted = 0, QUICK_RUNS
         self._overran_at_s = 0.0
         self._overrun_count = 0
         self._calm_since_s: float | None = None
-        self._calm_marks = (0, 0)  # sample and overrun counts at the start of the calm period
-        self._contrary = 0
-        self._window_began_s = now
-        self._window_marks = (0, 0, 0.0, 0.0)
+        self._calm_start_counts = (0, 0)  # sample and overrun counts at the start of the calm period
+        self._disagreeing_windows = 0
+        self._window_start_s = now
+        self._window_start_totals = (0, 0, 0.0, 0.0)  # samples, exact samples, CPU seconds, blocked seconds
 
     # Events. Each returns whether the classification has changed.
 
@@ -89,48 +92,48 @@ class Classifier:
         if not samples:
             self.statistics.runs += runs
             return False
-        limit_s = min(2 * cutoff_s, self.statistics.shortest_open_s)
+        limit_s = min(2 * cutoff_s, self.statistics.shortest_unfinished_s)
         long_runs = slow_steps = 0
         for sample in samples:
             if sample.wall_s > limit_s:
                 long_runs += 1
             if sample.step_s > STEP_S:
                 slow_steps += 1
-        self._ordinal += len(samples)
-        if self.leaves_loop:
-            self._see_quick_runs(samples)
+        self._run_number += len(samples)
+        if self.blocks_loop:
+            self._count_quick_runs(samples)
         elif slow_steps:
-            self._see_steps(samples)
+            self._record_slow_steps(samples)
         if long_runs:
-            self._see_overruns(samples, 2 * cutoff_s, now)
+            self._record_overruns(samples, 2 * cutoff_s, now)
         self.statistics.add(samples, runs, now)
-        return self._judge(cutoff_s, bool(long_runs))
+        return self._classify(cutoff_s, bool(long_runs))
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
         """Record that an unfinished run has exceeded twice the cutoff."""
         self.statistics.start_long(running_s)
-        self._ordinal += 1
-        self._note_overrun(self._ordinal, now)
-        return self._judge(cutoff_s, True)
+        self._run_number += 1
+        self._note_overrun(self._run_number, now)
+        return self._classify(cutoff_s, True)
 
     def tick(self, now: float, cutoff_s: float) -> bool:
         """Apply the time-based rules. Call this about once per second."""
-        if self.is_careful and now - self._overran_at_s >= CAREFUL_S:
-            self.is_careful = False
-        if now - self._overran_at_s >= OPEN_S:
+        if self.overran_recently and now - self._overran_at_s >= UNBATCHED_S:
+            self.overran_recently = False
+        if now - self._overran_at_s >= OVERRUN_EXPIRY_S:
             self.statistics.forget_open()
-        before = self._verdict()
+        before = self._classification()
         if self.is_settled:
-            self._look_for_calm(now, cutoff_s)
-        if now - self._window_began_s >= WINDOW_S:
+            self._check_return_to_short(now, cutoff_s)
+        if now - self._window_start_s >= WINDOW_S:
             self._close_window(now)
-        return before != self._verdict()
+        return before != self._classification()
 
-    def judge_again(self, cutoff_s: float) -> bool:
+    def reclassify(self, cutoff_s: float) -> bool:
         """Reclassify without hysteresis after the cutoff has changed."""
         if not self.is_settled or self.is_long == self.is_long_under(cutoff_s):
             return False
-        self._turn(not self.is_long, f"the cutoff changed: {self._p95(cutoff_s)}")
+        self._set_long(not self.is_long, f"the cutoff changed: {self._describe_p95(cutoff_s)}")
         return True
 
     def is_long_under(self, cutoff_s: float) -> bool:
@@ -145,123 +148,130 @@ class Classifier:
 
     # Classification.
 
-    def _judge(self, cutoff_s: float, long_runs: bool) -> bool:
-        before = self._verdict()
+    def _classify(self, cutoff_s: float, long_runs: bool) -> bool:
+        before = self._classification()
         statistics = self.statistics
-        is_enough = statistics.samples >= SETTLED_SAMPLES or (
+        has_enough_samples = statistics.samples >= SETTLED_SAMPLES or (
             statistics.samples >= SETTLED_FEW_SAMPLES
-            and (statistics.wall_total_s >= SETTLED_FEW_S or statistics.runs >= SETTLED_FEW_AMONG)
+            and (statistics.wall_total_s >= SETTLED_FEW_S or statistics.runs >= SETTLED_FEW_RUNS)
         )
-        if is_enough and not self.is_resource_settled:
+        if has_enough_samples and not self.is_resource_settled:
             self.is_resource_settled = True
             if not self._is_async:
                 self.resource = resource_of(statistics.cpu_s, statistics.blocked_s)
-                self.why = f"{self.resource}: {self._costs()}"
+                self.why = f"{self.resource}: {self._describe_costs()}"
         if self._is_async:
-            self.resource = Resource.CPU if self.leaves_loop else Resource.IO
-            self.is_resource_settled = self.is_resource_settled or self.leaves_loop
+            self.resource = Resource.CPU if self.blocks_loop else Resource.IO
+            self.is_resource_settled = self.is_resource_settled or self.blocks_loop
         if not self.is_settled:
-            self._judge_open(cutoff_s, is_enough)
+            self._classify_provisional(cutoff_s, has_enough_samples)
         elif long_runs and not self.is_long:
-            self._judge_overruns(cutoff_s)
-        return before != self._verdict()
+            self._check_overruns(cutoff_s)
+        return before != self._classification()
 
-    def _verdict(self) -> tuple[object, ...]:
-        return (self.resource, self.is_resource_settled, self.is_long, self.is_settled, self.leaves_loop)
+    def _classification(self) -> tuple[object, ...]:
+        return (self.resource, self.is_resource_settled, self.is_long, self.is_settled, self.blocks_loop)
 
-    def _judge_open(self, cutoff_s: float, is_enough: bool) -> None:
-        if self._judge_overruns(cutoff_s):
+    def _classify_provisional(self, cutoff_s: float, has_enough_samples: bool) -> None:
+        if self._check_overruns(cutoff_s):
             self.is_settled = True
-        elif is_enough:
+        elif has_enough_samples:
             self.is_settled = True
             self.is_long = self.is_long_under(cutoff_s)
-            self.why = f"first label: {self._p95(cutoff_s)}, {self._costs()}"
+            self.why = f"first label: {self._describe_p95(cutoff_s)}, {self._describe_costs()}"
         else:
-            many = len(self._overruns) >= OPEN_OVERRUNS
-            early = many or self.statistics.quantile_s(0.95) > 2 * cutoff_s
-            if early != self.is_long:
-                self.is_long = early
-                what = f"{OPEN_OVERRUNS} runs took more than {2000 * cutoff_s:g} ms" if many else self._p95(cutoff_s)
-                self.why = f"provisional: {what}"
+            has_overruns = len(self._overruns) >= PROVISIONAL_OVERRUNS
+            is_long = has_overruns or self.statistics.quantile_s(0.95) > 2 * cutoff_s
+            if is_long != self.is_long:
+                self.is_long = is_long
+                evidence = (
+                    f"{PROVISIONAL_OVERRUNS} runs took more than {2000 * cutoff_s:g} ms"
+                    if has_overruns
+                    else self._describe_p95(cutoff_s)
+                )
+                self.why = f"provisional: {evidence}"
 
-    def _judge_overruns(self, cutoff_s: float) -> bool:
+    def _check_overruns(self, cutoff_s: float) -> bool:
         """Change the label to long if there are enough recent overruns, and return whether there are."""
-        if len(self._overruns) < OVERRUNS or self._ordinal - self._overruns[0] >= OVERRUNS_AMONG:
+        if len(self._overruns) < OVERRUNS or self._run_number - self._overruns[0] >= OVERRUNS_AMONG:
             return False
-        among = min(self._ordinal, OVERRUNS_AMONG)
-        self._turn(True, f"{OVERRUNS} of the last {among} runs took more than {2000 * cutoff_s:g} ms")
+        among = min(self._run_number, OVERRUNS_AMONG)
+        self._set_long(True, f"{OVERRUNS} of the last {among} runs took more than {2000 * cutoff_s:g} ms")
         return True
 
-    def _turn(self, to_long: bool, why: str) -> None:
+    def _set_long(self, to_long: bool, why: str) -> None:
         """Change between short and long. A change to long discards the samples from before the overruns."""
         if to_long and not self.is_long and len(self._overruns) == OVERRUNS:
-            self.statistics.restart(self._ordinal - self._overruns[0] + 1 - self.statistics.open_runs)
+            self.statistics.restart(self._run_number - self._overruns[0] + 1 - self.statistics.unfinished_overruns)
         self.is_long = to_long
         self.why = why
         self._calm_since_s = None
         self._overruns.clear()
 
-    def _look_for_calm(self, now: float, cutoff_s: float) -> None:
+    def _check_return_to_short(self, now: float, cutoff_s: float) -> None:
+        """Change a long label to short after `CALM_S` with a p95 below half the cutoff and hardly any overruns."""
         statistics = self.statistics
         if not self.is_long or statistics.quantile_s(0.95) > cutoff_s / 2:
             self._calm_since_s = None
             return
         if self._calm_since_s is None:
             self._calm_since_s = now
-            self._calm_marks = (statistics.samples, self._overrun_count)
+            self._calm_start_counts = (statistics.samples, self._overrun_count)
         calm_s = now - self._calm_since_s
-        samples, overruns = (statistics.samples - self._calm_marks[0], self._overrun_count - self._calm_marks[1])
+        samples = statistics.samples - self._calm_start_counts[0]
+        overruns = self._overrun_count - self._calm_start_counts[1]
         if calm_s < CALM_S or samples < CALM_SAMPLES:
             return
         if overruns < CALM_SHARE * samples:
-            self._turn(False, f"p95 <= {500 * cutoff_s:g} ms for {calm_s:.0f} s and {samples} runs")
+            self._set_long(False, f"p95 <= {500 * cutoff_s:g} ms for {calm_s:.0f} s and {samples} runs")
         else:
             self._calm_since_s = None  # start a new calm period
 
     def _close_window(self, now: float) -> None:
+        """Classify the latest window as CPU-bound or I/O-bound, and adopt that once enough windows agree."""
         statistics = self.statistics
-        samples, exact, cpu_s, blocked_s = self._window_marks
+        samples, exact, cpu_s, blocked_s = self._window_start_totals
         count = statistics.samples - samples
         if count < WINDOW_SAMPLES:
             return  # the window stays open until it has enough samples
         cpu_s = (statistics.cpu_total_s - cpu_s) / count
         blocked_s = (statistics.blocked_total_s - blocked_s) / count
-        seen = resource_of(cpu_s, blocked_s)
-        if seen is Resource.IO and (statistics.exact_samples - exact) * 2 < count:
-            seen = self.resource  # the blocked time may have been spent waiting for another thread
-        self._contrary = self._contrary + 1 if seen is not self.resource else 0
-        self._window_began_s = now
-        self._window_marks = (
+        observed = resource_of(cpu_s, blocked_s)
+        if observed is Resource.IO and (statistics.exact_samples - exact) * 2 < count:
+            observed = self.resource  # the blocked time may have been spent waiting for another thread
+        self._disagreeing_windows = self._disagreeing_windows + 1 if observed is not self.resource else 0
+        self._window_start_s = now
+        self._window_start_totals = (
             statistics.samples,
             statistics.exact_samples,
             statistics.cpu_total_s,
             statistics.blocked_total_s,
         )
-        if self._contrary >= WINDOWS and self.is_resource_settled and not self._is_async:
-            self.resource = seen
-            self._contrary = 0
-            self.why = f"consistent over {WINDOWS} windows of {WINDOW_S:g} s: {_costs(cpu_s, blocked_s)}"
+        if self._disagreeing_windows >= WINDOWS and self.is_resource_settled and not self._is_async:
+            self.resource = observed
+            self._disagreeing_windows = 0
+            self.why = f"consistent over {WINDOWS} windows of {WINDOW_S:g} s: {_describe_costs(cpu_s, blocked_s)}"
 
-    def _see_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
-        for place, sample in enumerate(samples):
+    def _record_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
+        for index, sample in enumerate(samples):
             if not self.statistics.end_long(sample.wall_s) and sample.wall_s > limit_s:
-                self._note_overrun(self._ordinal - len(samples) + place + 1, now)
+                self._note_overrun(self._run_number - len(samples) + index + 1, now)
 
-    def _note_overrun(self, ordinal: int, now: float) -> None:
-        self._overruns.append(ordinal)
+    def _note_overrun(self, run_number: int, now: float) -> None:
+        self._overruns.append(run_number)
         self._overrun_count += 1
         self._overran_at_s = now
-        self.is_careful = True
+        self.overran_recently = True
 
-    def _see_steps(self, samples: Sequence[Sample]) -> None:
-        for place, sample in enumerate(samples):
+    def _record_slow_steps(self, samples: Sequence[Sample]) -> None:
+        for index, sample in enumerate(samples):
             if sample.step_s > STEP_S:
-                self._slow_steps.append(self._ordinal - len(samples) + place + 1)
-        if len(self._slow_steps) == SLOW_STEPS and self._ordinal - self._slow_steps[0] < SLOW_STEPS_AMONG:
-            self.leaves_loop = True
+                self._slow_steps.append(self._run_number - len(samples) + index + 1)
+        if len(self._slow_steps) == SLOW_STEPS and self._run_number - self._slow_steps[0] < SLOW_STEPS_AMONG:
+            self.blocks_loop = True
             self.why = f"moved out of the event loop: it blocked the loop twice for more than {STEP_S * 1000:g} ms"
 
-    def _see_quick_runs(self, samples: Sequence[Sample]) -> None:
+    def _count_quick_runs(self, samples: Sequence[Sample]) -> None:
         """Count quick runs outside the event loop. Steps are not measured there, so CPU time is their upper bound."""
         for sample in samples:
             self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= STEP_S else 0
@@ -270,11 +280,11 @@ class Classifier:
                 f"moved back into the event loop: {self._quick_runs} consecutive runs used less than "
                 f"{STEP_S * 1000:g} ms of CPU time"
             )
-            self.leaves_loop = False
+            self.blocks_loop = False
             self._slow_steps.clear()
             self._quick_runs, self._quick_runs_wanted = 0, 2 * self._quick_runs_wanted
 
-    def _p95(self, cutoff_s: float) -> str:
+    def _describe_p95(self, cutoff_s: float) -> str:
         """Describe the p95 by the highest threshold that it exceeds, or else by its bucket's upper edge."""
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
@@ -286,9 +296,9 @@ class Classifier:
             return f"p95 > {1000 * cutoff_s:g} ms, {cutoff}"
         return f"p95 <= {1000 * p95_s:.3g} ms, {cutoff}"
 
-    def _costs(self) -> str:
-        return _costs(self.statistics.cpu_s, self.statistics.blocked_s)
+    def _describe_costs(self) -> str:
+        return _describe_costs(self.statistics.cpu_s, self.statistics.blocked_s)
 
 
-def _costs(cpu_s: float, blocked_s: float) -> str:
+def _describe_costs(cpu_s: float, blocked_s: float) -> str:
     return f"mean CPU time {cpu_s * 1000:.3g} ms, mean blocked time {blocked_s * 1000:.3g} ms"

@@ -52,14 +52,14 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
     long = [load for load in loads if load.is_long[step]]
     short_load = sum(load.rate_s * load.mean_s for load in short)
     long_load = sum(load.rate_s * load.mean_s for load in long)
-    kept = reserve(slots=slots, short=short_load, long=long_load)
-    if long_load >= LONG_LOAD_MAX * (slots - kept) and long:
+    reserved = reserve(slots=slots, short=short_load, long=long_load)
+    if long_load >= LONG_LOAD_MAX * (slots - reserved) and long:
         return math.inf
     total = 0.0
     # Without long tasks, short tasks can use all slots and not only the reserve.
-    for lane, lane_slots in ((short, kept if long else slots), (long, slots - kept)):
-        waits = delay_s(lane, lane_slots)
-        total += sum(load.rate_s * waits / max(load.mean_s, 1e-6) for load in lane)
+    for lane, lane_slots in ((short, reserved if long else slots), (long, slots - reserved)):
+        wait_s = delay_s(lane, lane_slots)
+        total += sum(load.rate_s * wait_s / max(load.mean_s, 1e-6) for load in lane)
     rate = sum(load.rate_s for load in loads)
     return total / rate if rate else 0.0
 
@@ -72,25 +72,25 @@ def next_cutoff(loads: Sequence[Load], cutoff_s: float, slots: int) -> tuple[flo
     all. When tasks hardly wait, the cutoff returns to its initial value, which is the best choice for new handlers.
     """
     step = CUTOFFS_S.index(cutoff_s)
-    now = slowdown(loads, step, slots)
-    if math.isinf(now):
+    current = slowdown(loads, step, slots)
+    if math.isinf(current):
         return None
-    if now < SLOWDOWN_MIN:
-        back = _towards(step, CUTOFFS_S.index(CUTOFF_FIRST_S))
-        if back == step or slowdown(loads, back, slots) >= SLOWDOWN_MIN:
+    if current < SLOWDOWN_MIN:
+        toward_default = _towards(step, CUTOFFS_S.index(CUTOFF_FIRST_S))
+        if toward_default == step or slowdown(loads, toward_default, slots) >= SLOWDOWN_MIN:
             return None
-        return CUTOFFS_S[back], f"tasks spend little time in the queue: mean slowdown {now:.3f}"
+        return CUTOFFS_S[toward_default], f"tasks spend little time in the queue: mean slowdown {current:.3f}"
     has_long = any(load.is_long[step] for load in loads)
-    found = [
+    slowdowns = [
         slowdown(loads, other, slots) if not has_long or any(load.is_long[other] for load in loads) else math.inf
         for other in range(len(CUTOFFS_S))
     ]
-    best = min(range(len(CUTOFFS_S)), key=lambda other: (found[other], abs(other - step)))
-    moved = _towards(step, best)
-    if found[best] > (1 - GAIN_MIN) * now or math.isinf(found[moved]):
+    best = min(range(len(CUTOFFS_S)), key=lambda other: (slowdowns[other], abs(other - step)))
+    next_step = _towards(step, best)
+    if slowdowns[best] > (1 - GAIN_MIN) * current or math.isinf(slowdowns[next_step]):
         return None
-    return CUTOFFS_S[moved], (
-        f"mean slowdown {now:.2f} at {cutoff_s * 1000:g} ms, {found[best]:.2f} at {CUTOFFS_S[best] * 1000:g} ms"
+    return CUTOFFS_S[next_step], (
+        f"mean slowdown {current:.2f} at {cutoff_s * 1000:g} ms, {slowdowns[best]:.2f} at {CUTOFFS_S[best] * 1000:g} ms"
     )
 
 

@@ -15,17 +15,20 @@ from quorate.executor.task import Form, Lane
 KINDS_MAX = 64  # per handler
 ROWS_MAX = 1_000  # across all handlers; a row takes up to 40 kB
 IDLE_S = 600.0
-ROOM_S = 60.0  # interval between searches for an idle row of a handler that is at its limit
+EVICTION_SEARCH_S = 60.0  # interval between searches for an idle row of a handler that is at its limit
 
 HandlerKind = tuple[str, str]  # handler, kind
 
 
 @dataclass(slots=True)
 class LabelRow:
-    """The measurements of one handler and kind. `shown` is the lane and form that were last reported for it."""
+    """The measurements of one handler and kind. `reported` is the lane and form that were last reported for it.
+
+    `rate_s` is its runs per second, last updated when it had `runs_counted` runs.
+    """
 
     classifier: Classifier
-    shown: tuple[Lane, Form]
+    reported: tuple[Lane, Form]
     observed_s: float
     estimate_s: float | None = None
     rate_s: float = 0.0
@@ -39,18 +42,18 @@ class LabelRows:
     def __init__(self) -> None:
         self._rows: dict[HandlerKind, LabelRow] = {}
         self._kinds: dict[str, int] = {}
-        self._crowded: dict[str, float] = {}  # handler -> time of the next search for an idle row
+        self._next_search_s: dict[str, float] = {}  # for each handler at its limit: when to look for an idle row again
 
     def find(self, handler: str, kind: str) -> LabelRow | None:
         """Return the kind's own row or the row that it shares, if either exists."""
         row = self._rows.get((handler, kind))
-        if row is None and handler in self._crowded:
+        if row is None and handler in self._next_search_s:
             row = self._rows.get((handler, ""))
         return row
 
     def is_shared(self, handler: str, kind: str) -> bool:
         """Return whether the kind has no row of its own and there is no room for one."""
-        return handler in self._crowded and (handler, kind) not in self._rows
+        return handler in self._next_search_s and (handler, kind) not in self._rows
 
     def own(self, handler: str, kind: str) -> LabelRow | None:
         return self._rows.get((handler, kind))
@@ -59,14 +62,16 @@ class LabelRows:
         """Return the key of the row that records the runs of this kind."""
         return (handler, kind if (handler, kind) in self._rows else "")
 
-    def make(self, handler: str, kind: str, *, is_async: bool, shown: tuple[Lane, Form], now: float) -> LabelRow:
+    def get_or_create(
+        self, handler: str, kind: str, *, is_async: bool, reported: tuple[Lane, Form], now: float
+    ) -> LabelRow:
         """Return the kind's own row, creating it if there is room. Otherwise return the shared row."""
-        if kind and (handler, kind) not in self._rows and not self._has_room(handler, now):
+        if kind and (handler, kind) not in self._rows and not self._make_room(handler, now):
             kind = ""
         known = self._rows.get((handler, kind))
         if known is not None:
             return known
-        row = LabelRow(classifier=Classifier(is_async=is_async, now=now), shown=shown, observed_s=now)
+        row = LabelRow(classifier=Classifier(is_async=is_async, now=now), reported=reported, observed_s=now)
         self._rows[handler, kind] = row
         self._kinds[handler] = self._kinds.get(handler, 0) + bool(kind)
         return row
@@ -80,12 +85,13 @@ class LabelRows:
     def values(self) -> Sequence[LabelRow]:
         return tuple(self._rows.values())
 
-    def _has_room(self, handler: str, now: float) -> bool:
+    def _make_room(self, handler: str, now: float) -> bool:
+        """Return whether the handler may get another row, evicting its longest-idle row if necessary."""
         if self._kinds.get(handler, 0) < KINDS_MAX and len(self._rows) < ROWS_MAX:
             return True
-        if now < self._crowded.get(handler, now):
+        if now < self._next_search_s.get(handler, now):
             return False
-        self._crowded[handler] = now + ROOM_S
+        self._next_search_s[handler] = now + EVICTION_SEARCH_S
         own = [(row.observed_s, kind) for (name, kind), row in self._rows.items() if name == handler and kind]
         if not own or now - min(own)[0] < IDLE_S:
             return False

@@ -1,4 +1,6 @@
-"""Determines the lane, runner form and batch size for each handler and kind (core).
+"""Determines the lane, the type of runner (`Form`) and the batch size for each handler and kind (core).
+
+The scheduler reports run times here. `classifier.py` turns them into a *label*: short or long, CPU-bound or I/O-bound.
 
 The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
 other nodes (`tell`), a provisional local label, or the default. The default is io-short for coroutines and otherwise
@@ -30,7 +32,7 @@ SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}
 
 BATCH_S = 0.002  # target run time of a batch
 BATCH_TASKS_MAX = 256
-AGAINST_SAMPLES = 100
+WARN_SAMPLES = 100  # needed before measurements can contradict a declared lane
 
 
 class Labels:
@@ -64,17 +66,17 @@ class Labels:
             return Form.THREADS
         if declared is None or declared.isolate or declared.batch is not None:
             return Form.PROCESS
-        is_waiting = self.lane(handler, kind).resource is Resource.IO
+        is_io_bound = self.lane(handler, kind).resource is Resource.IO
         if alone:  # one JVM per blocked task would be too expensive
-            return Form.IO_PROCESS if is_waiting and declared.source.kind is not Kind.JAVA else Form.PROCESS
+            return Form.IO_PROCESS if is_io_bound and declared.source.kind is not Kind.JAVA else Form.PROCESS
         if declared.source.form is not None:
             return declared.source.form
-        if not is_waiting:
+        if not is_io_bound:
             return Form.PROCESS
         if not declared.is_async:
             return Form.THREADS if declared.threads else Form.IO_PROCESS
         row = self._rows.find(handler, kind)
-        return Form.PROCESS if row is not None and row.classifier.leaves_loop else Form.LOOP
+        return Form.PROCESS if row is not None and row.classifier.blocks_loop else Form.LOOP
 
     def batching(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option. The measurements of a batch handler are those of its calls."""
@@ -109,7 +111,7 @@ class Labels:
         `recycle_after`, because two batches can be in flight when the process is due for replacement.
         """
         row = self._rows.find(handler, kind)
-        if row is not None and row.classifier.is_careful:
+        if row is not None and row.classifier.overran_recently:
             return 1
         mean_s = self.mean_s(handler, kind)
         if mean_s is None or self.is_unknown(handler, kind) or self.lane(handler, kind).is_long:
@@ -117,8 +119,8 @@ class Labels:
         declared = self._handlers.get(handler)
         if declared is not None and declared.batch is not None:
             return 1  # its queue forms the batches, and they are never brief
-        worn_after = None if declared is None else declared.recycle_after
-        tasks_max = BATCH_TASKS_MAX if worn_after is None else min(BATCH_TASKS_MAX, worn_after // 2)
+        recycle_after = None if declared is None else declared.recycle_after
+        tasks_max = BATCH_TASKS_MAX if recycle_after is None else min(BATCH_TASKS_MAX, recycle_after // 2)
         return max(1, min(tasks_max, int(BATCH_S / max(mean_s, 1e-6))))
 
     def cutoff_s(self, resource: Resource) -> float:
@@ -157,12 +159,12 @@ class Labels:
         self._ticked_s = now
         for key, row in self._rows.items():
             row.classifier.tick(now, self._cutoffs[row.classifier.resource])
-            if not row.is_warned and row.classifier.statistics.samples >= AGAINST_SAMPLES:
-                self._warn(key, row, now)
+            if not row.is_warned and row.classifier.statistics.samples >= WARN_SAMPLES:
+                self._warn_if_lane_differs(key, row, now)
         elapsed_s = now - self._cutoff_ticked_s
         if elapsed_s >= CUTOFF_TICK_S:
             self._cutoff_ticked_s = now
-            self._count_rates(elapsed_s)
+            self._update_rates(elapsed_s)
             for resource in Resource:
                 self._move_cutoff(resource, now)
         return self._changes(self._rows.keys(), now)
@@ -175,11 +177,11 @@ class Labels:
         self._peers = peers
         changes = []
         for handler, kind in sorted(touched):
-            shown = (self.lane(handler, kind), self.form(handler, kind))
+            reported = (self.lane(handler, kind), self.form(handler, kind))
             row = self._rows.find(handler, kind)
             if row is not None:
-                row.shown = shown
-            if shown != before[handler, kind]:
+                row.reported = reported
+            if reported != before[handler, kind]:
                 changes.append(self._label(handler, kind))
         return changes
 
@@ -202,13 +204,13 @@ class Labels:
         parts: dict[str, list[Statistics]] = {}
         for (handler, _), row in self._rows.items():
             parts.setdefault(handler, []).append(row.classifier.statistics)
-        return {handler: _together(kinds) for handler, kinds in parts.items()}
+        return {handler: _combine(kinds) for handler, kinds in parts.items()}
 
     def _row(self, handler: str, kind: str, now: float) -> LabelRow:
         declared = self._handlers.get(handler)
         is_async = declared is not None and declared.is_async
-        shown = (self.lane(handler, kind), self.form(handler, kind))
-        return self._rows.make(handler, kind, is_async=is_async, shown=shown, now=now)
+        reported = (self.lane(handler, kind), self.form(handler, kind))
+        return self._rows.get_or_create(handler, kind, is_async=is_async, reported=reported, now=now)
 
     # Labels.
 
@@ -256,15 +258,15 @@ class Labels:
         changes = []
         for handler, kind in keys:
             row = self._rows.find(handler, kind)
-            shown = (self.lane(handler, kind), self.form(handler, kind))
-            if row is None or shown == row.shown:
+            reported = (self.lane(handler, kind), self.form(handler, kind))
+            if row is None or reported == row.reported:
                 continue
-            row.shown = shown
+            row.reported = reported
             changes.append(self._label(handler, kind))
-            self._log.note(now, _subject(handler, kind), f"assign to {shown[0]}, {shown[1]}", row.classifier.why)
+            self._log.note(now, _subject(handler, kind), f"assign to {reported[0]}, {reported[1]}", row.classifier.why)
         return changes
 
-    def _warn(self, key: HandlerKind, row: LabelRow, now: float) -> None:
+    def _warn_if_lane_differs(self, key: HandlerKind, row: LabelRow, now: float) -> None:
         """Record a note if the measurements contradict a declared lane. The declaration still applies."""
         declared = self._handlers.get(key[0])
         if declared is None or declared.lane is None:
@@ -277,7 +279,7 @@ class Labels:
 
     # Adjusting the cutoffs.
 
-    def _count_rates(self, elapsed_s: float) -> None:
+    def _update_rates(self, elapsed_s: float) -> None:
         for row in self._rows.values():
             runs = row.classifier.statistics.runs
             rate_s = (runs - row.runs_counted) / elapsed_s
@@ -289,7 +291,9 @@ class Labels:
         loads = [
             self._load(handler, kind, row)
             for (handler, kind), row in self._rows.items()
-            if row.rate_s > 0 and row.classifier.statistics.weight >= LOAD_SAMPLES and row.shown[0].resource is resource
+            if row.rate_s > 0
+            and row.classifier.statistics.weight >= LOAD_SAMPLES
+            and row.reported[0].resource is resource
         ]
         move = next_cutoff(loads, self._cutoffs[resource], self._slots[resource])
         if move is None:
@@ -300,7 +304,7 @@ class Labels:
         self._log.note(now, f"resource {resource}", decision, why)
         for row in self._rows.values():
             if row.classifier.resource is resource:
-                row.classifier.judge_again(self._cutoffs[resource])
+                row.classifier.reclassify(self._cutoffs[resource])
 
     def _load(self, handler: str, kind: str, row: LabelRow) -> Load:
         statistics = row.classifier.statistics
@@ -312,12 +316,12 @@ class Labels:
         return Load(rate_s=row.rate_s, mean_s=statistics.mean_s, square_s2=statistics.square_s2, is_long=is_long)
 
 
-def _together(kinds: Sequence[Statistics]) -> HandlerStatistics:
+def _combine(kinds: Sequence[Statistics]) -> HandlerStatistics:
     weights = [each.weight for each in kinds]
 
     def mean(values: Iterable[float]) -> float:
-        weighed = sum(value * weight for value, weight in zip(values, weights, strict=True))
-        return weighed / max(sum(weights), 1e-9)
+        total = sum(value * weight for value, weight in zip(values, weights, strict=True))
+        return total / max(sum(weights), 1e-9)
 
     return HandlerStatistics(
         count=sum(each.runs for each in kinds),

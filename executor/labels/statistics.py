@@ -2,10 +2,11 @@
 
 The half-life is 60 s or 200 runs, whichever is longer, so a handler that runs once an hour is not forgotten. Instead of
 shrinking the old data, each new run gets a larger weight (`_gain`), which works because only ratios are read. Time and
-runs that have not yet caused decay carry over (`_idle_time`, `_idle_runs`), or bursts would decay too slowly. The
+runs that have not yet caused decay carry over (`_carried_time`, `_carried_runs`), or bursts would decay too slowly. The
 carry-over is capped, or the first runs after a pause would erase the history.
 
-An unfinished run that has overrun counts with the time that it had reached, until its actual run time is known.
+An *overrun* is a run that takes much longer than a short task should. While it is unfinished, it counts with the time
+that it had reached, so that the handler can be labeled long before the run ends.
 """
 
 from __future__ import annotations
@@ -18,15 +19,15 @@ from quorate.executor.task import Sample
 
 HALF_LIFE_S = 60.0
 HALF_LIFE_RUNS = 200
-IDLE_HALF_LIVES = 0.1
+CARRIED_HALF_LIVES_MAX = 0.1
 EDGE_S = 0.025  # every cutoff is this times a power of two, so each threshold is a bucket edge
 BUCKETS = 32
-_ZERO = 14  # the bucket that ends at EDGE_S: the first ends at 1.5 us, the last begins at 27 min
-EDGES_S = tuple(EDGE_S * 2.0 ** (number - _ZERO) for number in range(BUCKETS))
+_EDGE_BUCKET = 14  # the bucket that ends at EDGE_S: the first ends at 1.5 us, the last begins at 27 min
+EDGES_S = tuple(EDGE_S * 2.0 ** (number - _EDGE_BUCKET) for number in range(BUCKETS))
 
 RECENT_RUNS = 100
 FEW_RUNS = 20  # with fewer runs, the mean is unreliable
-RUNNING_MAX = 64
+UNFINISHED_MAX = 64
 _GAIN_MAX = 1e12
 
 
@@ -35,7 +36,7 @@ def bucket(wall_s: float) -> int:
     if wall_s <= EDGES_S[0]:
         return 0
     mantissa, exponent = math.frexp(wall_s / EDGE_S)
-    return min(exponent + _ZERO - (mantissa == 0.5), BUCKETS - 1)
+    return min(exponent + _EDGE_BUCKET - (mantissa == 0.5), BUCKETS - 1)
 
 
 class Statistics:
@@ -49,9 +50,9 @@ class Statistics:
         self.cpu_total_s = 0.0
         self.blocked_total_s = 0.0
         self._recent: deque[Sample] = deque(maxlen=RECENT_RUNS)
-        self._running: deque[float] = deque(maxlen=RUNNING_MAX)  # elapsed seconds of unfinished overruns
+        self._unfinished: deque[float] = deque(maxlen=UNFINISHED_MAX)  # elapsed seconds of unfinished overruns
         self._last_s = 0.0
-        self._idle_time = self._idle_runs = 0.0  # in half-lives
+        self._carried_time = self._carried_runs = 0.0  # in half-lives
         self._clear()
 
     def _clear(self) -> None:
@@ -64,13 +65,13 @@ class Statistics:
         self.runs += runs
         if not samples:
             return
-        by_time = self._idle_time + max(0.0, now - self._last_s) / HALF_LIFE_S
-        by_runs = self._idle_runs + len(samples) / HALF_LIFE_RUNS
-        fade = min(by_time, by_runs)
-        self._idle_time = min(by_time - fade, IDLE_HALF_LIVES)
-        self._idle_runs = min(by_runs - fade, IDLE_HALF_LIVES)
+        by_time = self._carried_time + max(0.0, now - self._last_s) / HALF_LIFE_S
+        by_runs = self._carried_runs + len(samples) / HALF_LIFE_RUNS
+        half_lives = min(by_time, by_runs)
+        self._carried_time = min(by_time - half_lives, CARRIED_HALF_LIVES_MAX)
+        self._carried_runs = min(by_runs - half_lives, CARRIED_HALF_LIVES_MAX)
         self._last_s = now
-        self._gain *= 2.0**fade
+        self._gain *= 2.0**half_lives
         if self._gain > _GAIN_MAX:
             self._rescale()
         self._sum(samples)
@@ -126,19 +127,19 @@ class Statistics:
         self._histogram = [weight * shrink for weight in self._histogram]
 
     def start_long(self, running_s: float) -> None:
-        """Record an unfinished overrun. Beyond `RUNNING_MAX`, the oldest one is dropped."""
-        self._running.append(running_s)
+        """Record an unfinished overrun. Beyond `UNFINISHED_MAX`, the oldest one is dropped."""
+        self._unfinished.append(running_s)
 
     def end_long(self, wall_s: float) -> bool:
         """Remove the unfinished overrun that best matches a run of `wall_s`, and return whether there was one."""
-        fitting = [running_s for running_s in self._running if running_s <= wall_s]
+        fitting = [running_s for running_s in self._unfinished if running_s <= wall_s]
         if fitting:
-            self._running.remove(max(fitting))
+            self._unfinished.remove(max(fitting))
         return bool(fitting)
 
     def forget_open(self) -> None:
         """Drop all unfinished overruns. A run that was killed or lost its runner never reports its end."""
-        self._running.clear()
+        self._unfinished.clear()
 
     def restart(self, count: int) -> None:
         """Discard all but the last `count` samples, because the handler's behavior has changed."""
@@ -150,26 +151,26 @@ class Statistics:
 
     @property
     def is_empty(self) -> bool:
-        return not self._recent and not self._running
+        return not self._recent and not self._unfinished
 
     @property
-    def open_runs(self) -> int:
-        return len(self._running)
+    def unfinished_overruns(self) -> int:
+        return len(self._unfinished)
 
     @property
-    def shortest_open_s(self) -> float:
+    def shortest_unfinished_s(self) -> float:
         """The shortest elapsed time of any unfinished overrun, or infinity if there is none."""
-        return min(self._running, default=math.inf)
+        return min(self._unfinished, default=math.inf)
 
     @property
     def weight(self) -> float:
         """The effective number of runs after decay, including unfinished overruns."""
-        return self._weight / self._gain + len(self._running)
+        return self._weight / self._gain + len(self._unfinished)
 
     @property
     def mean_s(self) -> float:
         """The mean wall time, or 0.0 if nothing has been measured. See also `estimate_s`."""
-        return (self._wall / self._gain + sum(self._running)) / max(self.weight, 1.0)
+        return (self._wall / self._gain + sum(self._unfinished)) / max(self.weight, 1.0)
 
     @property
     def square_s2(self) -> float:
@@ -200,22 +201,22 @@ class Statistics:
     @property
     def estimate_s(self) -> float | None:
         """The expected run time: the mean or, with few runs, the more cautious third quartile."""
-        count = len(self._recent) + len(self._running)
+        count = len(self._recent) + len(self._unfinished)
         if count >= FEW_RUNS:
             return self.mean_s
         if count == 0:
             return None
-        walls = sorted([*(sample.wall_s for sample in self._recent), *self._running])
+        walls = sorted([*(sample.wall_s for sample in self._recent), *self._unfinished])
         return walls[math.ceil(0.75 * count) - 1]
 
     def quantile_s(self, share: float) -> float:
         """Return the upper edge of the bucket that contains the quantile, or 0.0 if nothing has been measured."""
         histogram, total = self._histogram, self._weight
-        if self._running:
+        if self._unfinished:
             histogram = histogram[:]
-            for running_s in self._running:
+            for running_s in self._unfinished:
                 histogram[bucket(running_s)] += self._gain
-            total += self._gain * len(self._running)
+            total += self._gain * len(self._unfinished)
         above = total * (1.0 - share) * (1.0 + 1e-9)
         for number in range(BUCKETS - 1, -1, -1):
             above -= histogram[number]

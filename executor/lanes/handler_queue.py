@@ -26,11 +26,11 @@ _ARGUMENTS = itemgetter(Task._fields.index("arguments"))
 
 @dataclass(slots=True, eq=False)
 class Chunk:
-    """Tasks that were queued at the same time. Those before index `at` have been taken."""
+    """Tasks that were queued at the same time. Those before `next_index` have been taken."""
 
     tasks: list[Task]
     queued_s: float
-    at: int = 0
+    next_index: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -41,6 +41,9 @@ class HandlerQueue:
         alone: Each task needs a process to itself, regardless of the handler's usual form. For a batch handler, the
             tasks were in a batch that failed, and run in smaller ones.
         form: The type of runner that takes the tasks.
+        is_unknown: Too few runs have been measured to rule out that the tasks are long.
+        is_blocked: The handler is paused or at a limit, so the queue is skipped.
+        stamp: Version of its valid key in the lane's `FairHeap`, or 0 if it has none.
         running: Number of its tasks in I/O processes, threads and event loops.
         limit: The adaptive concurrency limit for `running`.
         batches: Number of its batches in runners of any form.
@@ -81,10 +84,10 @@ class HandlerQueue:
         """Requeue tasks behind older chunks and ahead of chunks that were queued at the same time."""
         chunks = self.levels[level]
         self.queued += len(tasks)
-        at = 0
-        while at < len(chunks) and chunks[at].queued_s < queued_s:
-            at += 1
-        chunks.insert(at, Chunk(tasks, queued_s))
+        index = 0
+        while index < len(chunks) and chunks[index].queued_s < queued_s:
+            index += 1
+        chunks.insert(index, Chunk(tasks, queued_s))
 
     def head(self, now: float, age_s: float) -> tuple[int, float, int]:
         """Return `(aged level, queued at, original level)` for the next task. The queue must not be empty."""
@@ -101,7 +104,7 @@ class HandlerQueue:
     @property
     def stored_s(self) -> float:
         """The earliest `Task.stored_s` among the heads of the levels, or 0 if it is unknown."""
-        heads = (chunks[0].tasks[chunks[0].at].stored_s for chunks in self.levels if chunks)
+        heads = (chunks[0].tasks[chunks[0].next_index].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
 
     @property
@@ -124,41 +127,44 @@ class HandlerQueue:
         queued_s = first.queued_s
         if self.batching is not None:
             return self._take_call(self.batching, level), queued_s
-        batch = self._cut(chunks, tasks_max)
+        batch = self._take_from_first_chunk(chunks, tasks_max)
         while len(batch) < tasks_max and chunks:
-            batch += self._cut(chunks, tasks_max - len(batch))
+            batch += self._take_from_first_chunk(chunks, tasks_max - len(batch))
         self.queued -= len(batch)
         if len(batch) > 1 and sum(map(len, map(_ARGUMENTS, batch))) > BATCH_BYTES_MAX:
-            kept = _within(batch, BATCH_BYTES_MAX)
-            self.put_back(batch[kept:], level, queued_s)
-            batch = batch[:kept]
+            kept_count = _count_within(batch, BATCH_BYTES_MAX)
+            self.put_back(batch[kept_count:], level, queued_s)
+            batch = batch[:kept_count]
         return batch, queued_s
 
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
         """Take the oldest tasks of a level, and fill the batch from the other levels."""
         first = self.levels[level][0]
-        size, tasks = size_after(batching, lost_attempts(first.tasks[first.at])), list[Task]()
+        size, tasks = size_after(batching, lost_attempts(first.tasks[first.next_index])), list[Task]()
         for chunks in (self.levels[level], *self.levels):
             while len(tasks) < size and chunks:
-                tasks += self._cut(chunks, size - len(tasks))
+                tasks += self._take_from_first_chunk(chunks, size - len(tasks))
         self.queued -= len(tasks)
-        kept = _within(tasks, CALL_BYTES_MAX)
+        kept_count = _count_within(tasks, CALL_BYTES_MAX)
         if self.alone:
-            kept = next((at for at in range(kept) if size_after(batching, lost_attempts(tasks[at])) < size), kept)
-        if kept < len(tasks):
-            self.put_back(tasks[kept:], level, first.queued_s)
+            kept_count = next(
+                (index for index in range(kept_count) if size_after(batching, lost_attempts(tasks[index])) < size),
+                kept_count,
+            )
+        if kept_count < len(tasks):
+            self.put_back(tasks[kept_count:], level, first.queued_s)
         self.has_waited = False
-        return tasks[:kept]
+        return tasks[:kept_count]
 
     @staticmethod
-    def _cut(chunks: deque[Chunk], tasks_max: int) -> list[Task]:
+    def _take_from_first_chunk(chunks: deque[Chunk], tasks_max: int) -> list[Task]:
         chunk = chunks[0]
-        end = chunk.at + tasks_max
+        end = chunk.next_index + tasks_max
         if end >= len(chunk.tasks):
             chunks.popleft()
-            return chunk.tasks[chunk.at :] if chunk.at else chunk.tasks
-        batch = chunk.tasks[chunk.at : end]
-        chunk.at = end
+            return chunk.tasks[chunk.next_index :] if chunk.next_index else chunk.tasks
+        batch = chunk.tasks[chunk.next_index : end]
+        chunk.next_index = end
         return batch
 
     def withdraw(self, unwanted: Callable[[Task], bool]) -> list[Task]:
@@ -168,10 +174,10 @@ class HandlerQueue:
             for chunk in tuple(chunks):
                 kept: list[Task] = []
                 count = len(found)
-                for task in chunk.tasks[chunk.at :]:
+                for task in chunk.tasks[chunk.next_index :]:
                     (found if unwanted(task) else kept).append(task)
                 if len(found) > count:
-                    chunk.tasks, chunk.at = kept, 0
+                    chunk.tasks, chunk.next_index = kept, 0
                     if not kept:
                         chunks.remove(chunk)
         self.queued -= len(found)
@@ -180,7 +186,10 @@ class HandlerQueue:
     def clear(self) -> list[tuple[float, Task]]:
         """Remove all tasks, and return them as `(queued at, task)` pairs."""
         found = [
-            (chunk.queued_s, task) for chunks in self.levels for chunk in chunks for task in chunk.tasks[chunk.at :]
+            (chunk.queued_s, task)
+            for chunks in self.levels
+            for chunk in chunks
+            for task in chunk.tasks[chunk.next_index :]
         ]
         for chunks in self.levels:
             chunks.clear()
@@ -193,7 +202,7 @@ def lost_attempts(task: Task) -> int:
     return task.attempt - 1 - task.answered
 
 
-def _within(batch: list[Task], bytes_max: int) -> int:
+def _count_within(batch: list[Task], bytes_max: int) -> int:
     """Return how many leading tasks fit in `bytes_max`, but at least one."""
     total_bytes = 0
     for count, task in enumerate(batch):

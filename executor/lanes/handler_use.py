@@ -24,7 +24,7 @@ class HandlerUse:
 
     Attributes:
         limit: The lower of the operator's and the declared concurrency limit.
-        holds: At least one of its queues is blocked.
+        has_blocked_queue: At least one of its queues is blocked.
         rate: Task starts per second, or `None` without a rate limit.
     """
 
@@ -32,7 +32,7 @@ class HandlerUse:
     limit: int = UNLIMITED
     running: int = 0
     is_paused: bool = False
-    holds: bool = False
+    has_blocked_queue: bool = False
     rate: float | None = None
     starts: float = 1.0  # tokens in the bucket
     filled_s: float = 0.0
@@ -57,8 +57,10 @@ class HandlerUse:
     def fill(self, now: float) -> None:
         """Add the tokens that have accrued since the last call."""
         if self.rate is not None:
-            most = max(1.0, self.rate * BURST_S)
-            self.starts = min(most, self.starts + self.rate * (now - self.filled_s)) if self.filled_s else most
+            bucket_size = max(1.0, self.rate * BURST_S)
+            self.starts = (
+                min(bucket_size, self.starts + self.rate * (now - self.filled_s)) if self.filled_s else bucket_size
+            )
         self.filled_s = now
 
     def began(self, queue: HandlerQueue, form: Form, tasks: int) -> None:

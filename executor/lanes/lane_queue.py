@@ -1,11 +1,12 @@
 """Chooses the next handler queue within one lane.
 
-The lowest level after aging goes first. Within a level, the handler with the fewest served seconds goes first
-(start-time fair queueing), so a handler with a million tasks delays others only by its share. A handler that becomes
-active starts at the lane's virtual clock, so idle time earns no credit.
+The highest priority (the lowest `Level`) goes first, and a task's priority rises as it waits (*aging*). Within a level,
+the handler that has had the least run time (*served seconds*) goes first. This is start-time fair queueing: a handler
+with a million tasks delays others only by its share. A handler that becomes active starts at the lane's virtual clock,
+so idle time earns no credit.
 
-Unknown handlers have a separate heap (`fair_heap.py`), because they may use fewer slots. Aging takes effect in the
-heaps when `refresh` is called.
+*Unknown* handlers, which have not been measured yet, have a separate heap (`fair_heap.py`), because they may use fewer
+slots. Aging takes effect in the heaps when `refresh` is called.
 """
 
 from __future__ import annotations
@@ -44,26 +45,26 @@ class LaneQueue:
         return self.queued - self.blocked
 
     def add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
-        was = queue.queued
+        queued_before = queue.queued
         # Tasks behind others of the same level do not change the queue's key.
         is_new_head = not queue.levels[level]
         queue.add(tasks, level, now)
-        self._grown(queue, was)
+        self._grown(queue, queued_before)
         if is_new_head:
-            self._place(queue, now)
+            self._push_key(queue, now)
 
     def put_back(self, queue: HandlerQueue, tasks: list[Task], level: int, queued_s: float, now: float) -> None:
         """Requeue tasks that were taken but never started."""
-        was = queue.queued
+        queued_before = queue.queued
         queue.put_back(tasks, level, queued_s)
-        self._grown(queue, was)
-        self._place(queue, now)
+        self._grown(queue, queued_before)
+        self._push_key(queue, now)
 
     def enter(self, queue: HandlerQueue, now: float) -> None:
         """Add a whole queue that has moved from another lane."""
         if queue.queued:
             self._grown(queue, 0)
-            self._place(queue, now)
+            self._push_key(queue, now)
 
     def leave(self, queue: HandlerQueue) -> None:
         """Remove a whole queue that is moving to another lane or is about to be cleared."""
@@ -87,7 +88,7 @@ class LaneQueue:
         if served_s > self._clock_s:
             self._clock_s = served_s
         queue.used_s = now
-        self._place(queue, now)
+        self._push_key(queue, now)
         return tasks, queued_s
 
     def charge(self, handler: str, work_s: float) -> None:
@@ -100,7 +101,7 @@ class LaneQueue:
         tasks = queue.withdraw(unwanted)
         if tasks:
             self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
-            self._place(queue, now)
+            self._push_key(queue, now)
         return tasks
 
     def block(self, queue: HandlerQueue) -> None:
@@ -115,14 +116,14 @@ class LaneQueue:
             queue.is_blocked = False
             self.blocked -= queue.queued
             if queue.queued:
-                self._wake(queue.handler)
-                self._place(queue, now)
+                self._catch_up_to_clock(queue.handler)
+                self._push_key(queue, now)
 
     def known(self, queue: HandlerQueue, *, is_unknown: bool, now: float) -> None:
         """Move a queue between the known and the unknown heap."""
         if queue.is_unknown != is_unknown:
             queue.is_unknown = is_unknown
-            self._place(queue, now)
+            self._push_key(queue, now)
 
     def refresh(self, now: float) -> None:
         """Update the median wait, the aging and the order. Forget idle handlers that are not ahead of the clock."""
@@ -138,16 +139,16 @@ class LaneQueue:
     def served_s(self) -> dict[str, float]:
         return dict(self._served_s)
 
-    def _grown(self, queue: HandlerQueue, was: int) -> None:
-        count = queue.queued - was
+    def _grown(self, queue: HandlerQueue, queued_before: int) -> None:
+        count = queue.queued - queued_before
         self.queued += count
         if queue.is_blocked:
             self.blocked += count
-        if was == 0:
+        if queued_before == 0:
             active = self._active.get(queue.handler, 0)
             self._active[queue.handler] = active + 1
             if active == 0:
-                self._wake(queue.handler)
+                self._catch_up_to_clock(queue.handler)
 
     def _shrunk(self, queue: HandlerQueue, count: int, *, is_empty: bool) -> None:
         self.queued -= count
@@ -156,10 +157,11 @@ class LaneQueue:
         if is_empty and count:
             self._active[queue.handler] -= 1
 
-    def _wake(self, handler: str) -> None:
+    def _catch_up_to_clock(self, handler: str) -> None:
         self._served_s[handler] = max(self._served_s.get(handler, 0.0), self._clock_s)
 
-    def _place(self, queue: HandlerQueue, now: float) -> None:
+    def _push_key(self, queue: HandlerQueue, now: float) -> None:
+        """Invalidate the queue's key in the heap, and push a new one if the queue can start a task."""
         if queue.queued == 0 or queue.is_blocked:
             queue.stamp = 0
             return

@@ -1,4 +1,7 @@
-"""The runners of one source and form: their slots, what occupies them, and which runner is used next.
+"""A pool: the runners of one handler source and one type (`Form`), their slots, and which runner is used next.
+
+A slot runs one batch of tasks. Tasks are short, long, or *unknown* if their handler has not been measured yet. A batch
+is *brief* if it takes only a few milliseconds.
 
 - `slots` (W) is the base number of slots, of which `reserve` (R) are kept free of long tasks.
 - `spares` are added while more than W - R long tasks run, which happens when short tasks turn out to be long. They
@@ -25,9 +28,9 @@ from quorate.executor.task import Form, Lane
 
 SPARES_MIN = 4  # lowest cap on spare slots, even on a small machine, because they are mostly idle
 LENT_MAX = 64  # each lent slot can cost a process
-UNKNOWN_SHARE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
-MEMORY_FOR_MORE = 0.6  # above this fraction of the memory limit, no I/O processes are added
-AHEAD_PLACES = 2  # a slot may have one brief batch running and one queued behind it
+SLOTS_PER_PROBE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
+MEMORY_SHARE_TO_GROW = 0.6  # above this fraction of the memory limit, no I/O processes are added
+BATCHES_PER_SLOT_MAX = 2  # a slot may have one brief batch running and one queued behind it
 
 
 @dataclass(slots=True)
@@ -52,7 +55,7 @@ class Pool:
         is_used: The pool has or recently had tasks. Otherwise one runner is enough.
         is_warm: All runners are started before any task arrives.
         is_leaving: The pool is only finishing its current tasks.
-        others: The pools that share the limit on long tasks, including this one.
+        long_limit_pools: The pools that share the limit on long tasks, including this one.
     """
 
     def __init__(
@@ -78,7 +81,7 @@ class Pool:
         self.is_wanted = is_first and (is_warm or bool(source.parts))
         self.is_used = is_first and is_warm
         self.is_leaving = False
-        self.others: list[Pool] = [self]
+        self.long_limit_pools: list[Pool] = [self]
         self.runners: dict[int, RunnerLoad] = {}
         self.lanes: dict[Lane, LaneQueue] = {lane: LaneQueue(lane) for lane in Lane}
         self.short_lanes = [queue for lane, queue in self.lanes.items() if not lane.is_long]
@@ -89,15 +92,15 @@ class Pool:
         self.lent = 0
         self.arrivals = Arrivals()
         self.outside: dict[Lane, OutsideBacklog] = {}
-        self.early_deaths = 0
+        self.failed_starts = 0
         self.start_at_s = 0.0
-        self.exchange_at_s = 0.0
+        self.replace_niced_at_s = 0.0
         self.surplus_since_s: float | None = None
 
-    def inherit(self, former: Pool) -> None:
+    def inherit(self, previous: Pool) -> None:
         """Copy the size and state of the pool that this one replaces in a new version of the source."""
-        self.is_warm, self.is_wanted, self.is_used = former.is_warm, former.is_wanted, former.is_used
-        self.each, self.processes, self.slots = former.each, former.processes, former.slots
+        self.is_warm, self.is_wanted, self.is_used = previous.is_warm, previous.is_wanted, previous.is_used
+        self.each, self.processes, self.slots = previous.each, previous.processes, previous.slots
 
     @property
     def spares(self) -> int:
@@ -109,7 +112,7 @@ class Pool:
     @property
     def may_add_processes(self) -> bool:
         """Whether there is enough memory for more processes."""
-        return self._pressure.memory_share < MEMORY_FOR_MORE
+        return self._pressure.memory_share < MEMORY_SHARE_TO_GROW
 
     @property
     def free(self) -> int:
@@ -123,9 +126,9 @@ class Pool:
         return max(1, self.slots - self.reserve - squeezed)
 
     def may_start_long(self) -> bool:
-        if self.running_long == 0 or len(self.others) == 1:
+        if self.running_long == 0 or len(self.long_limit_pools) == 1:
             return self.running_long < self.long_slots
-        return sum(pool.running_long for pool in self.others) < self.long_slots
+        return sum(pool.running_long for pool in self.long_limit_pools) < self.long_slots
 
     def may_start_unknown(self) -> bool:
         """Return whether an unknown task can start outside the reserve. Such a task may turn out to be long."""
@@ -134,7 +137,7 @@ class Pool:
     def may_probe(self) -> bool:
         """Return whether an unknown task may start in the reserve. A few may, so as not to wait for long tasks."""
         probes = self.running_unknown - max(0, self.long_slots - self.running_long)
-        return probes < max(1, self.slots // UNKNOWN_SHARE)
+        return probes < max(1, self.slots // SLOTS_PER_PROBE)
 
     def has_place(self) -> bool:
         for runner in self.runners.values():  # noqa: SIM110 any() with a generator takes three times as long
@@ -142,7 +145,7 @@ class Pool:
                 return True
         return False
 
-    def place(self, *, is_long: bool) -> RunnerLoad | None:
+    def pick_runner(self, *, is_long: bool) -> RunnerLoad | None:
         """Return a ready runner with a free slot.
 
         Long tasks prefer reniced runners and short tasks avoid them, because renicing cannot be undone.
@@ -164,7 +167,7 @@ class Pool:
         for runner in self.runners.values():
             if runner.state is RunnerState.READY and runner.not_brief == 0:
                 count = len(runner.batches)
-                if 0 < count < AHEAD_PLACES * runner.slots and (
+                if 0 < count < BATCHES_PER_SLOT_MAX * runner.slots and (
                     best is None or count * best.slots < len(best.batches) * runner.slots
                 ):
                     best = runner
@@ -182,7 +185,7 @@ class Pool:
         runner.remove(batch)
         self._count(batch, -1)
 
-    def turn_long(self, batch: Batch) -> None:
+    def mark_long(self, batch: Batch) -> None:
         """Reclassify a running batch as long."""
         self._count(batch, -1)
         batch.is_unknown = False

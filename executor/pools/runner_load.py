@@ -1,6 +1,8 @@
 """The scheduler's record of the batches in each runner.
 
-A batch occupies one slot however many tasks it has, because they are either brief or run in one call of a batch handler.
+A batch occupies one slot however many tasks it has, because they are either *brief* (a few milliseconds in total) or
+run in one call of a batch handler.
+
 Tasks usually end in the order in which they were sent, and are then removed with a slice rather than a search.
 """
 
@@ -70,6 +72,7 @@ class RunnerLoad:
 
     Attributes:
         slots: Number of batches that can run concurrently. If all are brief, as many again may be queued behind them.
+        not_brief: Number of its batches that are not brief.
         done: Number of finished tasks for each handler that sets `recycle_after`.
     """
 
@@ -102,12 +105,12 @@ class RunnerLoad:
             self.not_brief += 1
 
     def remove(self, batch: Batch) -> None:
-        at = self.batches.index(batch)
-        del self.batches[at], self.firsts[at]
+        index = self.batches.index(batch)
+        del self.batches[index], self.firsts[index]
         if not batch.is_brief:
             self.not_brief -= 1
 
-    def slow(self, batch: Batch) -> None:
+    def mark_slow(self, batch: Batch) -> None:
         """Mark a batch as slower than expected, so that nothing more is sent behind it."""
         if batch.is_brief:
             batch.is_brief = False
@@ -122,10 +125,10 @@ class RunnerLoad:
 
     def find(self, number: int) -> Batch | None:
         """Return the batch that contains this task number, or `None` if there is no such unfinished task."""
-        at = bisect_right(self.firsts, number) - 1
-        if at < 0:
+        index = bisect_right(self.firsts, number) - 1
+        if index < 0:
             return None
-        batch = self.batches[at]
+        batch = self.batches[index]
         offset = number - batch.first
         return batch if offset < len(batch.tasks) and batch.tasks[offset] is not None else None
 
@@ -135,18 +138,18 @@ class RunnerLoad:
         An unknown number yields `(None, [None], False)`. Threads finish in any order, so a batch may appear in several
         groups.
         """
-        runs: list[tuple[Batch | None, list[Task | None], bool]] = []
-        at, count = 0, len(numbers)
-        while at < count:
-            number = numbers[at]
+        groups: list[tuple[Batch | None, list[Task | None], bool]] = []
+        index, count = 0, len(numbers)
+        while index < count:
+            number = numbers[index]
             batch = self.find(number)
             if batch is None:
-                runs.append((None, [None], False))
-                at += 1
+                groups.append((None, [None], False))
+                index += 1
                 continue
             offset = number - batch.first
-            length = min(len(batch.tasks) - offset, count - at)
-            if length > 1 and list(numbers[at : at + length]) != list(range(number, number + length)):
+            length = min(len(batch.tasks) - offset, count - index)
+            if length > 1 and list(numbers[index : index + length]) != list(range(number, number + length)):
                 length = 1
             part = batch.tasks[offset : offset + length]
             if length == len(batch.tasks) == batch.left:
@@ -154,6 +157,6 @@ class RunnerLoad:
             else:
                 batch.tasks[offset : offset + length] = [None] * length
                 batch.left -= length - part.count(None)
-            runs.append((batch, part, batch.left == 0))
-            at += length
-        return runs
+            groups.append((batch, part, batch.left == 0))
+            index += length
+        return groups

@@ -46,9 +46,9 @@ class Sizing:
         self._pool = pool
         self._cores = cores
         self.total_max: int | None = None  # the operator's limit
-        self._usual_max = {Form.THREADS: THREADS_MAX, Form.IO_PROCESS: IO_PROCESSES_MAX}.get(pool.form, pool.each)
-        self._one_by_one = pool.form is Form.IO_PROCESS  # each slot is a process
-        self.probe_s = 0.0
+        self._default_max = {Form.THREADS: THREADS_MAX, Form.IO_PROCESS: IO_PROCESSES_MAX}.get(pool.form, pool.each)
+        self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
+        self.probe_s = 0.0  # latest GIL delay that a runner reported in its heartbeat
         self._tasks = 0.0
         self._cpu_s = 0.0
         self._blocked_s = 0.0
@@ -69,16 +69,18 @@ class Sizing:
         self._blocked_s += share * sum(sample.blocked_s for sample in samples)
 
     @property
-    def each_max(self) -> int:
+    def width_max(self) -> int:
         """The maximum number of slots per process or, for I/O processes, the maximum number of processes."""
         if self.total_max is None:
-            return self._usual_max
-        return min(SLOTS_MAX, max(1, self.total_max if self._one_by_one else self.total_max // self._pool.processes))
+            return self._default_max
+        return min(
+            SLOTS_MAX, max(1, self.total_max if self._is_process_pool else self.total_max // self._pool.processes)
+        )
 
     @property
     def _width(self) -> int:
         """The value that is being adapted: the number of I/O processes, or of slots per process."""
-        return self._pool.processes if self._one_by_one else self._pool.each
+        return self._pool.processes if self._is_process_pool else self._pool.each
 
     @property
     def goetz(self) -> int | None:
@@ -86,52 +88,54 @@ class Sizing:
         is_enough = self._cpu_s + self._blocked_s >= GOETZ_WORK_S
         if self._tasks < (GOETZ_LONG_TASKS if is_enough else GOETZ_TASKS):
             return None
-        cores = self._cores if self._one_by_one else 1
+        cores = self._cores if self._is_process_pool else 1
         wanted = math.ceil(GOETZ_SHARE * cores * (1 + self._blocked_s / max(self._cpu_s, 1e-9)))
-        return min(max(wanted, THREADS_MIN), self.each_max)
+        return min(max(wanted, THREADS_MIN), self.width_max)
 
     def tick(self, now: float) -> list[tuple[str, str]]:
-        past_s = 0.0 if self._ticked_s is None else now - self._ticked_s
+        elapsed_s = 0.0 if self._ticked_s is None else now - self._ticked_s
         self._ticked_s = now
-        if past_s > 0:
-            share = self._cpu_tick_s / past_s / (self._cores if self._one_by_one else self._pool.processes)
-            self._core_share += min(1.0, past_s / 5.0) * (share - self._core_share)
+        if elapsed_s > 0:
+            share = self._cpu_tick_s / elapsed_s / (self._cores if self._is_process_pool else self._pool.processes)
+            self._core_share += min(1.0, elapsed_s / 5.0) * (share - self._core_share)
             self._cpu_tick_s = 0.0
-        changes = [] if self._one_by_one else self._processes(now)
+        changes = [] if self._is_process_pool else self._adjust_processes(now)
         if self._pool.form is not Form.LOOP:
-            changes += self._places(now)
+            changes += self._adjust_width(now)
         self.bound()
-        for keep in ("_tasks", "_cpu_s", "_blocked_s"):
-            setattr(self, keep, getattr(self, keep) * WINDOW_KEEP)
+        self._tasks *= WINDOW_KEEP
+        self._cpu_s *= WINDOW_KEEP
+        self._blocked_s *= WINDOW_KEEP
         return changes
 
     def bound(self) -> None:
         """Clamp the pool's size to its limit, and update its slot count."""
         pool = self._pool
-        if self._one_by_one:
-            pool.processes = min(pool.processes, self.each_max)
+        if self._is_process_pool:
+            pool.processes = min(pool.processes, self.width_max)
         else:
-            pool.each = self.each_max if pool.form is Form.LOOP else min(pool.each, self.each_max)
+            pool.each = self.width_max if pool.form is Form.LOOP else min(pool.each, self.width_max)
         pool.slots = pool.each * pool.processes
 
     def fit(self) -> list[Instruction]:
         """Resize the runners and return the instructions for that. Spare and lent slots go to the first runner."""
-        told: list[Instruction] = []
-        if self._one_by_one:
-            return told
-        more = self._pool.spares + self._pool.lent
+        instructions: list[Instruction] = []
+        if self._is_process_pool:
+            return instructions
+        extra_slots = self._pool.spares + self._pool.lent
         for runner in self._pool.runners.values():
             if runner.is_alive:
-                slots = self._pool.each + more
-                more = 0
+                slots = self._pool.each + extra_slots
+                extra_slots = 0
                 if runner.slots != slots and runner.state is RunnerState.READY:
                     self._pool.resize(runner, slots)
-                    told.append(Resize(runner=runner.number, slots=slots))
-        return told
+                    instructions.append(Resize(runner=runner.number, slots=slots))
+        return instructions
 
-    def _places(self, now: float) -> list[tuple[str, str]]:
+    def _adjust_width(self, now: float) -> list[tuple[str, str]]:
+        """Grow the pool if tasks are waiting for slots, or shrink it if it has long been mostly idle."""
         pool = self._pool
-        lane = self._pressed()
+        lane = self._waiting_lane()
         if lane is not None:
             self._idle_since_s = None
             return self._grow(lane, now)
@@ -143,15 +147,15 @@ class Sizing:
             self._width > THREADS_MIN and now - self._idle_since_s >= IDLE_S and now - self._shrunk_s >= SHRINK_EVERY_S
         ):
             self._shrunk_s = now
-            fewer = max(1, self._width // 10) if self._one_by_one else 1
+            fewer = max(1, self._width // 10) if self._is_process_pool else 1
             return [
-                self._set(
+                self._set_width(
                     self._width - fewer, f"more than half of the slots were idle for {now - self._idle_since_s:.0f} s"
                 )
             ]
         return []
 
-    def _pressed(self) -> Lane | None:
+    def _waiting_lane(self) -> Lane | None:
         """Return the lane whose tasks wait for slots, inside or outside the executor."""
         pool = self._pool
         short, long = pool.lanes[Lane.IO_SHORT], pool.lanes[Lane.IO_LONG]
@@ -167,12 +171,14 @@ class Sizing:
 
     def _grow(self, lane: Lane, now: float) -> list[tuple[str, str]]:
         pool, goetz, width = self._pool, self.goetz, self._width
-        if width >= self.each_max or (self._one_by_one and not pool.may_add_processes):
+        if width >= self.width_max or (self._is_process_pool and not pool.may_add_processes):
             return []
         if goetz is not None and width < goetz:
             ratio = self._blocked_s / max(self._cpu_s, 1e-9)
             return [
-                self._set(goetz, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing")
+                self._set_width(
+                    goetz, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing"
+                )
             ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
@@ -180,28 +186,29 @@ class Sizing:
         wait_s = max(queue.median_wait_s, now - queue.taken_s, outside_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._core_share < CORE_SHARE_MAX:
             why = (
-                f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._places_are} are busy, and CPU use is "
+                f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._unit} are busy, and CPU use is "
                 f"{self._core_share:.0%} per core"
             )
-            return [self._set(min(self.each_max, width + max(1, width // 10)), why)]
+            return [self._set_width(min(self.width_max, width + max(1, width // 10)), why)]
         if now - queue.taken_s > STARVED_S and self.probe_s < PROBE_S_MAX:
-            return [self._set(width + 1, f"no {lane} task could start for {now - queue.taken_s:.1f} s")]
+            return [self._set_width(width + 1, f"no {lane} task could start for {now - queue.taken_s:.1f} s")]
         return []
 
     @property
-    def _places_are(self) -> str:
-        return "processes" if self._one_by_one else "threads"
+    def _unit(self) -> str:
+        return "processes" if self._is_process_pool else "threads"
 
-    def _set(self, width: int, why: str) -> tuple[str, str]:
+    def _set_width(self, width: int, why: str) -> tuple[str, str]:
         before = self._width
-        if self._one_by_one:
+        if self._is_process_pool:
             self._pool.processes = width
             why += "; thread-safe handlers can share one process if they are declared with threads=True"
         else:
             self._pool.each = width
-        return f"{self._places_are} {before} -> {width}", why
+        return f"{self._unit} {before} -> {width}", why
 
-    def _processes(self, now: float) -> list[tuple[str, str]]:
+    def _adjust_processes(self, now: float) -> list[tuple[str, str]]:
+        """Add or remove a process of a thread or event loop pool, according to its CPU use."""
         pool, share = self._pool, self._core_share
         self._full_since_s = _since(self._full_since_s, share >= CORE_SHARE_MAX, now)
         self._low_since_s = _since(self._low_since_s, share < CORE_SHARE_LOW and pool.processes > 1, now)
@@ -218,7 +225,8 @@ class Sizing:
         return [(f"processes {before} -> {pool.processes}", why)]
 
 
-def _since(since_s: float | None, is_so: bool, now: float) -> float | None:
-    if not is_so:
+def _since(since_s: float | None, condition: bool, now: float) -> float | None:
+    """Return the time since which `condition` has been true, or `None` if it is false."""
+    if not condition:
         return None
     return now if since_s is None else since_s

@@ -21,7 +21,7 @@ from quorate.executor.task import Form
 BACK_OFF_S = (0.1, 10.0)  # initial and maximum restart delay after a failed start; it doubles each time
 SHED_EVERY_S = 1.0
 EXCHANGE_EVERY_S = 5.0
-STARTS_AT_ONCE = 4  # concurrent starts of I/O processes; their imports take CPU time from running tasks
+CONCURRENT_STARTS_MAX = 4  # concurrent starts of I/O processes; their imports take CPU time from running tasks
 SURPLUS_S = 10.0  # how long a surplus process is kept, because starting one costs 10 ms of CPU time
 
 
@@ -37,11 +37,13 @@ class Staffing:
             return
         alive = pool.alive()
         missing = self._wanted(pool) - len(alive)
-        if pool.early_deaths:
+        if pool.failed_starts:
             missing = min(missing, 1)
         elif pool.form is Form.IO_PROCESS:
-            missing = min(missing, STARTS_AT_ONCE - sum(runner.state is RunnerState.STARTING for runner in alive))
-        elif missing <= 0 and pool.form is Form.PROCESS and self._exchange(pool, alive, now):
+            missing = min(
+                missing, CONCURRENT_STARTS_MAX - sum(runner.state is RunnerState.STARTING for runner in alive)
+            )
+        elif missing <= 0 and pool.form is Form.PROCESS and self._replace_niced(pool, alive, now):
             missing = 1
         for _ in range(missing):
             number = self._next_number()
@@ -50,13 +52,13 @@ class Staffing:
             start = Start(runner=number, source=pool.source, form=pool.form, slots=pool.each)
             self._out.append(start)
 
-    def _exchange(self, pool: Pool, alive: list[RunnerLoad], now: float) -> bool:
+    def _replace_niced(self, pool: Pool, alive: list[RunnerLoad], now: float) -> bool:
         """Drain an idle reniced runner if too few have normal priority. This is rate-limited, as starts are costly."""
         niced = [runner for runner in _idle(alive) if runner.is_long]
-        quick = sum(not runner.is_long for runner in alive)
-        if quick > pool.reserve or not niced or now < pool.exchange_at_s:
+        normal_priority = sum(not runner.is_long for runner in alive)
+        if normal_priority > pool.reserve or not niced or now < pool.replace_niced_at_s:
             return False
-        pool.exchange_at_s = now + EXCHANGE_EVERY_S
+        pool.replace_niced_at_s = now + EXCHANGE_EVERY_S
         self.drain(
             niced[0], "the runner has a lowered CPU priority, and short tasks need a runner with normal priority", now
         )
@@ -87,8 +89,8 @@ class Staffing:
         del pool.runners[runner.number]
         if not early:
             return None
-        wait_s: float = min(BACK_OFF_S[0] * 2 ** min(pool.early_deaths, 10), BACK_OFF_S[1])
-        pool.early_deaths += 1
+        wait_s: float = min(BACK_OFF_S[0] * 2 ** min(pool.failed_starts, 10), BACK_OFF_S[1])
+        pool.failed_starts += 1
         pool.start_at_s = now + wait_s
         return wait_s
 

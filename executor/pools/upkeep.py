@@ -1,4 +1,9 @@
-"""Maintains the pools: their reserves, sizes, runners, recycling and limits. Decisions are logged with reasons."""
+"""Creates and maintains the scheduler's pools of runners (core).
+
+It updates each pool's reserve for short tasks, applies the operator's limits, and replaces runners that have grown too
+large or reached `recycle_after`. `sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners
+to match. Instructions are appended to the scheduler's list `out`, and decisions are logged with their reasons.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +26,13 @@ from quorate.executor.pools.sizing import Sizing
 from quorate.executor.pools.staffing import Staffing
 from quorate.executor.task import Form, Limits, Resource, Sample, Status
 
-PLACES_EACH = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial slots per runner
+SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial slots per runner
 IO_PROCESSES_FIRST = 4
 HELLO_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
 ABANDONED_MAX = 8  # a process with this many abandoned threads still running is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
-GOLDEN = 0.618033988749895
+GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
 
 
 class Upkeep:
@@ -56,10 +61,10 @@ class Upkeep:
         self._limits = Limits()
         self._staffing = Staffing(next_runner, log, out)
         self._sizings: dict[Pool, Sizing] = {}
-        self._processes: list[Pool] = []
+        self._process_pools: list[Pool] = []
         self._limiters: dict[HandlerQueue, Limiter] = {}
         self._growth_bytes: dict[Source, int] = {}  # memory growth at which a runner is replaced
-        self._handlers_seen = -1
+        self._handler_count = -1
 
     # Events.
 
@@ -70,17 +75,17 @@ class Upkeep:
             pool.reserve = 0
             self.pools[source, Form.THREADS] = pool
             return
-        for form, each in PLACES_EACH.items():
+        for form, each in SLOTS_PER_RUNNER.items():
             pool = Pool(form, each=each, cores=self._cores, source=source, is_warm=is_warm, pressure=self.pressure)
             if form is Form.IO_PROCESS:
                 pool.processes = pool.slots = IO_PROCESSES_FIRST
-            for former in [each for each in self.pools.values() if each.source.name == source.name]:
-                if former.form is form:
-                    pool.inherit(former)
+            for previous in [other for other in self.pools.values() if other.source.name == source.name]:
+                if previous.form is form:
+                    pool.inherit(previous)
             self.pools[source, form] = pool
             if form is Form.PROCESS:
-                pool.others = self._processes
-                self._processes.append(pool)
+                pool.long_limit_pools = self._process_pools
+                self._process_pools.append(pool)
             else:
                 self._sizings[pool] = Sizing(pool, cores=self._cores)
         self.tune(self._limits)
@@ -91,30 +96,30 @@ class Upkeep:
             pool.is_leaving = True
             for runner in pool.runners.values():
                 self._staffing.drain(runner, f"{source} is no longer needed", now)
-            self._forget(pool)
+            self._remove_if_drained(pool)
 
-    def _forget(self, pool: Pool) -> None:
+    def _remove_if_drained(self, pool: Pool) -> None:
         if pool.is_leaving and not pool.runners:
             if self.pools.get((pool.source, pool.form)) is pool:  # the source may have been added again
                 del self.pools[pool.source, pool.form]
             self._sizings.pop(pool, None)
             self._growth_bytes.pop(pool.source, None)
-            if pool in self._processes:
-                self._processes.remove(pool)
+            if pool in self._process_pools:
+                self._process_pools.remove(pool)
 
     def tune(self, limits: Limits) -> None:
         """Apply the operator's limits."""
         self._limits = limits
         workers = self._workers if limits.workers is None else max(1, limits.workers)
-        for process in self._processes:
-            process.slots = workers + 1  # the reserved slot is in addition to those for long tasks
+        for pool in self._process_pools:
+            pool.slots = workers + 1  # the reserved slot is in addition to those for long tasks
         for pool, sizing in self._sizings.items():
             sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
             sizing.bound()
         for pool in self.pools.values():
             if not pool.source.is_remote:
                 pool.reserve = max(1, min(pool.reserve, pool.slots - 1))
-        self._tell_labels()
+        self._update_label_slots()
 
     def measured(
         self, pool: Pool, queue: HandlerQueue, samples: Sequence[Sample], count: int, timed_out: int, now: float
@@ -142,6 +147,7 @@ class Upkeep:
     def heartbeat(
         self, pool: Pool, runner: RunnerLoad, rss_bytes: int, probe_s: float, abandoned: int, now: float
     ) -> None:
+        """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads."""
         if runner.rss_start_bytes == 0:
             runner.rss_start_bytes = rss_bytes
         runner.rss_bytes = rss_bytes
@@ -158,13 +164,13 @@ class Upkeep:
         if abandoned >= ABANDONED_MAX:
             self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
 
-    def did(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
+    def count_finished(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
         """Count a runner's finished tasks, and drain it when it reaches the handler's `recycle_after`."""
         declared = self._handlers.get(handler)
         if declared is None or declared.recycle_after is None:
             return
         done = runner.done[handler] = runner.done.get(handler, 0) + tasks
-        spread = 1 + JITTER * (2 * (runner.number * GOLDEN % 1) - 1)
+        spread = 1 + JITTER * (2 * (runner.number * GOLDEN_RATIO % 1) - 1)
         if done >= max(1, int(declared.recycle_after * spread)):
             self._staffing.drain(runner, f"it has run {done} tasks of {handler!r}, which sets recycle_after", now)
 
@@ -183,15 +189,15 @@ class Upkeep:
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool, why: str) -> None:
         if pool.source.is_remote:
             pool.slots -= runner.slots
-        was_asked = runner.state is RunnerState.DRAINING
-        wait_s = self._staffing.gone(pool, runner, now, early=early and not was_asked)
-        self._forget(pool)
-        if not was_asked:
+        was_draining = runner.state is RunnerState.DRAINING
+        wait_s = self._staffing.gone(pool, runner, now, early=early and not was_draining)
+        self._remove_if_drained(pool)
+        if not was_draining:
             decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"
             self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
-        long_slots = max((pool.long_slots for pool in self._processes), default=1)
+        long_slots = max((pool.long_slots for pool in self._process_pools), default=1)
         for decision, why in self.pressure.gauges(memory_share, cpu_pressure, long_slots, now):
             self._log.note(now, "node", decision, why)
 
@@ -199,8 +205,8 @@ class Upkeep:
 
     def see_handlers(self) -> None:
         """Activate those pools of a warm source that its handlers need."""
-        if len(self._handlers) != self._handlers_seen:
-            self._handlers_seen = len(self._handlers)
+        if len(self._handlers) != self._handler_count:
+            self._handler_count = len(self._handlers)
             for name, handler in list(self._handlers.items()):
                 pool = self.pools[handler.source, self._labels.form(name, "")]
                 if pool.is_warm:
@@ -225,7 +231,7 @@ class Upkeep:
                     runner.state = RunnerState.DOOMED
                     why = f"runner {runner.number} did not become ready within {HELLO_S_MAX:.0f} s"
                     self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
-        self._tell_labels()
+        self._update_label_slots()
 
     def staff(self, now: float) -> None:
         """Start and resize runners to match each pool's slots."""
@@ -238,7 +244,7 @@ class Upkeep:
     @property
     def start_s(self) -> float:
         """The time at which the next delayed runner start is due, or infinity if there is none."""
-        return min((pool.start_at_s for pool in self.pools.values() if pool.early_deaths), default=math.inf)
+        return min((pool.start_at_s for pool in self.pools.values() if pool.failed_starts), default=math.inf)
 
     def forget(self, queues: Sequence[HandlerQueue]) -> None:
         """Drop the adaptive limiters of all queues except `queues`."""
@@ -262,7 +268,7 @@ class Upkeep:
                 "long work",
             )
 
-    def _tell_labels(self) -> None:
+    def _update_label_slots(self) -> None:
         """Pass the slot counts to the labels, which use them to choose the cutoffs."""
-        self._labels.resize(Resource.CPU, max((pool.slots for pool in self._processes), default=1))
+        self._labels.resize(Resource.CPU, max((pool.slots for pool in self._process_pools), default=1))
         self._labels.resize(Resource.IO, sum(pool.slots for pool in self._sizings if pool.is_used))

@@ -1,4 +1,7 @@
-"""All queued tasks by handler: the pool and lane of each queue, and whether its handler may start more tasks.
+"""The executor's queued tasks, in one queue per handler and kind.
+
+The backlog puts each queue in the pool and lane that its label selects, and enforces pauses, concurrency limits and
+rate limits.
 
 A queue moves as a whole when its label changes. A queue whose handler is paused or at a limit is *blocked* when the
 scheduler reaches it, and then costs nothing until it is released. So is the queue of a batch handler while it waits for
@@ -16,7 +19,7 @@ from quorate.executor.capacity.demand import MEAN_UNKNOWN_S, LaneMean
 from quorate.executor.capacity.snapshot import SLOT
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.fair_heap import QueueKey
+from quorate.executor.lanes.fair_heap import QUEUE, QueueKey
 from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue, lost_attempts
 from quorate.executor.lanes.handler_use import HandlerUse
 from quorate.executor.lanes.lane_queue import LaneQueue
@@ -27,13 +30,14 @@ from quorate.executor.task import Form, Lane, Limits, Task
 DEATHS_IN_COMPANY = 2  # after this many deaths a task runs alone, so that it cannot take other tasks down again
 QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
 
-_PLACE = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
+_BUCKET_KEY = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
 
 
 class Backlog:
     """The executor's queues. `Sender` reads `uses`, `pools` and their lanes directly.
 
     Attributes:
+        uses: The limits and running tasks of each handler that has a queue.
         rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
         needs_runners: An unused pool has received a queue.
         unproven: Handlers whose new version is on trial. They are treated as unknown, so only a few tasks run at a
@@ -61,10 +65,10 @@ class Backlog:
 
     def offer(self, tasks: Sequence[Task], now: float) -> None:
         buckets: dict[tuple[str, str, int], list[Task]] = {}
-        for place, task in zip(map(_PLACE, tasks), tasks, strict=True):
-            bucket = buckets.get(place)
+        for bucket_key, task in zip(map(_BUCKET_KEY, tasks), tasks, strict=True):
+            bucket = buckets.get(bucket_key)
             if bucket is None:
-                buckets[place] = [task]
+                buckets[bucket_key] = [task]
             else:
                 bucket.append(task)
         for (handler, kind, level), bucket in buckets.items():
@@ -72,9 +76,9 @@ class Backlog:
             if not queue.form.is_single or queue.batching is not None:
                 # Every attempt without a reported outcome counts as a death, because it may have killed its node.
                 lost_max = DEATHS_IN_COMPANY if queue.batching is None else 1
-                lonely = [task for task in bucket if lost_attempts(task) >= lost_max]
-                if lonely:
-                    self._add(self._queue(handler, kind, alone=True, now=now), lonely, level, now)
+                isolated = [task for task in bucket if lost_attempts(task) >= lost_max]
+                if isolated:
+                    self._add(self._queue(handler, kind, alone=True, now=now), isolated, level, now)
                     bucket = [task for task in bucket if lost_attempts(task) < lost_max]
             if bucket:
                 self._add(queue, bucket, level, now)
@@ -135,10 +139,10 @@ class Backlog:
             key = lane.best(unknown=unknown, may=self._is_idle if probe else None)
             if key is None:
                 return None
-            queue = key[4]
+            queue = key[QUEUE]
             use = self.uses[queue.handler]
             if use.free(queue) <= 0:
-                use.holds = True
+                use.has_blocked_queue = True
                 lane.block(queue)
                 continue
             return key
@@ -181,39 +185,39 @@ class Backlog:
             self.lane_running[batch.lane] -= tasks
         elif is_over:
             self.lane_running[batch.lane] -= 1
-        if use.holds:
+        if use.has_blocked_queue:
             self.release(use, now)
 
-    def weigh(self, pool: Pool, batch: Batch) -> None:
+    def update_loads(self, pool: Pool, batch: Batch) -> None:
         """Update `loads` after a batch was sent, turned long, lent its slot or had tasks end."""
         is_short = not (batch.is_long or batch.is_unknown or batch.is_lent)
         load = batch.left * batch.task_load if is_short and not batch.is_call else min(batch.left, 1) * SLOT
         pool_load = load if is_short else 0
         change, queue, loads = load - batch.load, batch.queue, self.loads
-        for key, by in (
+        for key, delta in (
             (queue.handler, change),
             ((queue.handler, queue.kind), change),
             ((batch.lane,), change),
             (pool, pool_load - batch.pool_load),
         ):
-            if total := loads.pop(key, 0) + by:
+            if total := loads.pop(key, 0) + delta:
                 loads[key] = total
         batch.load, batch.pool_load = load, pool_load
 
     def release(self, use: HandlerUse, now: float) -> None:
         """Unblock those of a handler's queues that may start tasks again."""
-        use.holds = False
+        use.has_blocked_queue = False
         for queue in use.queues:
             if queue.is_blocked:
                 if use.free(queue) > 0:
                     self._lane(queue).unblock(queue, now)
                 else:
-                    use.holds = True
+                    use.has_blocked_queue = True
 
     def release_handler(self, handler: str, now: float) -> None:
         """Recheck a handler's blocked queues after one of its limits has changed."""
         use = self.uses.get(handler)
-        if use is not None and use.holds:
+        if use is not None and use.has_blocked_queue:
             self.release(use, now)
 
     @staticmethod
@@ -228,21 +232,21 @@ class Backlog:
         for queue in () if use is None else tuple(use.queues):
             if kind not in ("", queue.kind):
                 continue
-            self._follow_batching(queue)
-            pool, lane = self._where(handler, queue.kind, alone=queue.alone)
-            if _is_served_better(self._pool_of[queue], pool):
-                self._use(pool)
+            self._update_batching(queue)
+            pool, lane = self._pool_and_lane(handler, queue.kind, alone=queue.alone)
+            if _should_stay(self._pool_of[queue], pool):
+                self._activate(pool)
                 pool = self._pool_of[queue]
             if pool is not self._pool_of[queue] or lane is not queue.lane:
                 self._lane(queue).leave(queue)
                 self._pool_of[queue] = pool
                 queue.form, queue.lane = pool.form, lane
                 queue.is_unknown = self._is_unknown(queue)
-                self._use(pool)
+                self._activate(pool)
                 if queue.queued:
                     self._lane(queue).enter(queue, now)
                     self._count_arrivals(queue, queue.queued)
-            self.learned(queue, now)
+            self.update_known(queue, now)
 
     def settle(self, now: float) -> None:
         """Relabel all queues after sources have changed or a runner is ready. Queues of removed handlers stay."""
@@ -250,7 +254,7 @@ class Backlog:
         for handler in self.uses.keys() & self._handlers.keys():
             self.relabel(handler, "", now)
 
-    def learned(self, queue: HandlerQueue, now: float) -> None:
+    def update_known(self, queue: HandlerQueue, now: float) -> None:
         """Mark a queue as known if it now has a label."""
         if queue.is_unknown and not self._is_unknown(queue):
             self._lane(queue).known(queue, is_unknown=False, now=now)
@@ -268,10 +272,10 @@ class Backlog:
 
     def tune(self, limits: Limits, now: float) -> None:
         declared = {name: each.max_rate for name, each in self._handlers.items() if each.max_rate is not None}
-        said = {name: min(rate, declared.get(name, rate)) for name, rate in (limits.rates or {}).items()}
-        self.limits, self.rates = limits, declared | said
+        operator_rates = {name: min(rate, declared.get(name, rate)) for name, rate in (limits.rates or {}).items()}
+        self.limits, self.rates = limits, declared | operator_rates
         for use in self.uses.values():
-            self._limit(use)
+            self._apply_limits(use)
             self.release(use, now)
 
     def fill(self, now: float) -> None:
@@ -280,14 +284,16 @@ class Backlog:
             use = self.uses.get(name)
             if use is not None:
                 use.fill(now)
-                if use.holds:
+                if use.has_blocked_queue:
                     self.release(use, now)
 
-    def _limit(self, use: HandlerUse) -> None:
+    def _apply_limits(self, use: HandlerUse) -> None:
         handler = self._handlers.get(use.name)
         declared = None if handler is None else handler.max_running
-        said = None if self.limits.handlers is None else self.limits.handlers.get(use.name)
-        use.limit = min(UNLIMITED if declared is None else declared, UNLIMITED if said is None else max(0, said))
+        operator_limit = None if self.limits.handlers is None else self.limits.handlers.get(use.name)
+        use.limit = min(
+            UNLIMITED if declared is None else declared, UNLIMITED if operator_limit is None else max(0, operator_limit)
+        )
         use.is_paused = use.name in self.limits.paused_handlers
         use.rate = self.rates.get(use.name)
 
@@ -315,33 +321,33 @@ class Backlog:
         kind = self._labels.queue_kind(handler, kind)
         queue = self._queues.get((handler, kind, alone))
         if queue is None:
-            pool, lane = self._where(handler, kind, alone=alone)
+            pool, lane = self._pool_and_lane(handler, kind, alone=alone)
             queue = HandlerQueue(handler, kind, alone=alone, form=pool.form, lane=lane)
             self._pool_of[queue] = pool
             queue.is_unknown = self._is_unknown(queue)
-            self._follow_batching(queue)
+            self._update_batching(queue)
             self._queues[handler, kind, alone] = queue
-            self._use(pool)
+            self._activate(pool)
             use = self.uses.get(handler)
             if use is None:
                 use = self.uses[handler] = HandlerUse(handler)
-                self._limit(use)
+                self._apply_limits(use)
                 if use.rate:
                     use.fill(now)  # the first call fills the bucket, so it must precede the first start
             use.queues.append(queue)
         queue.used_s = now
         return queue
 
-    def _follow_batching(self, queue: HandlerQueue) -> None:
+    def _update_batching(self, queue: HandlerQueue) -> None:
         queue.batching = self._labels.batching(queue.handler)
         if queue.batching is not None:
             self._batched[queue] = None
 
-    def _use(self, pool: Pool) -> None:
+    def _activate(self, pool: Pool) -> None:
         if not pool.is_used:
             pool.is_wanted = pool.is_used = self.needs_runners = True
 
-    def _where(self, handler: str, kind: str, *, alone: bool) -> tuple[Pool, Lane]:
+    def _pool_and_lane(self, handler: str, kind: str, *, alone: bool) -> tuple[Pool, Lane]:
         source, lane = self._handlers[handler].source, self._labels.lane(handler, kind)
         return self.pools[source, self._labels.form(handler, kind, alone=alone)], lane
 
@@ -363,9 +369,9 @@ class Backlog:
         return self._pool_of[queue].lanes[queue.lane]
 
 
-def _is_served_better(here: Pool, there: Pool) -> bool:
-    """Return whether a queue should stay `here` because the pool `there` has no ready runner yet.
+def _should_stay(current: Pool, target: Pool) -> bool:
+    """Return whether a queue should stay in its `current` pool because `target` has no ready runner yet.
 
     That runner's imports may take seconds. `Backlog.settle` moves the queue once it is ready.
     """
-    return here.source is there.source and any(here.ready()) and not any(there.ready())
+    return current.source is target.source and any(current.ready()) and not any(target.ready())

@@ -1,4 +1,7 @@
-"""The scheduler's side of `Capacity`: snapshots, profiles, the backlog outside the executor, and surplus tasks.
+"""The scheduler's side of admission control (`Executor.capacity`), for callers that keep the backlog themselves.
+
+It provides the snapshots and profiles from which `Capacity` is computed, and passes the caller's backlog to the pools
+so that they can grow. It also returns *surplus* tasks: those that were admitted but cannot start soon after all.
 
 `profile` may be called from any thread. It only looks up single values that change slowly, and changes nothing. All
 counts of tasks come from a snapshot, which the owner thread takes.
@@ -16,7 +19,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue
 from quorate.executor.lanes.handler_use import BURST_S
-from quorate.executor.pools.pool import UNKNOWN_SHARE, OutsideBacklog, Pool
+from quorate.executor.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.task import Form, Lane, Task
@@ -68,19 +71,19 @@ class CapacityView:
             work,
             pool,
             lane,
-            labels.mean_s(handler, kind),
-            backlog.is_unknown(handler, kind, lane) if queue is None else queue.is_unknown,
-            bounds,
-            None if rate is None else max(1, int(rate * BURST_S)),
-            handler in limits.paused_handlers or lane in limits.paused_lanes or not pool.slots,
-            0 if batch is None else batch.size,
+            mean_s=labels.mean_s(handler, kind),
+            is_unknown=backlog.is_unknown(handler, kind, lane) if queue is None else queue.is_unknown,
+            limits=bounds,
+            burst=None if rate is None else max(1, int(rate * BURST_S)),
+            is_blocked=handler in limits.paused_handlers or lane in limits.paused_lanes or not pool.slots,
+            batch_size=0 if batch is None else batch.size,
         )
 
     def snapshot(self, *, is_accepting: bool) -> Snapshot:
         """Return the current state. The cost grows only with the handlers that have tasks or a rate limit."""
         backlog = self._backlog
         pools: dict[Hashable, PoolState] = {
-            pool: _state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
+            pool: _pool_state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
         }
         queued: list[tuple[Work, int]] = []
         isolated: list[Work] = []
@@ -111,8 +114,8 @@ class CapacityView:
                 wait_s = min(wait_s, token_s - HORIZON_S if token_s > HORIZON_S else token_s)
         return max(wait_s, TOKEN_WAIT_S_MIN)
 
-    def tell_pools(self) -> None:
-        """Tell each pool which of the tasks outside the executor are waiting for its slots."""
+    def update_outside_backlogs(self) -> None:
+        """Record in each pool how many tasks outside the executor are waiting for its slots."""
         backlog = self._backlog
         for each in backlog.pools.values():
             each.outside.clear()
@@ -134,10 +137,10 @@ class CapacityView:
         queues = [queue for queue in self._backlog.waiting() if queue.handler not in checks and not queue.is_gathering]
         if not queues:
             return []
-        capacity = Capacity(self._budget(), self.profile)
+        capacity = Capacity(self._budget_snapshot(), self.profile)
         surplus: list[Task] = []
         for queue in queues:
-            if queue.alone:  # the caller cannot see the room of their pool, and would offer them again at once
+            if queue.alone:  # the caller cannot see the room of their pool, and would offer them again immediately
                 room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
@@ -150,12 +153,12 @@ class CapacityView:
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
 
-    def _budget(self) -> Snapshot:
+    def _budget_snapshot(self) -> Snapshot:
         """Return a snapshot with empty queues, in which runners have started and the next rate token has arrived."""
         snapshot = self.snapshot(is_accepting=True)
         pools: dict[Hashable, PoolState] = {}
         for pool in self._backlog.pools.values():
-            state = pools[pool] = _state(pool)
+            state = pools[pool] = _pool_state(pool)
             if state.slots and not pool.source.is_remote:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
         # Short tasks in runners end soon, so they are no reason to give others back.
@@ -165,7 +168,7 @@ class CapacityView:
         return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), starts=starts, gathering={})
 
 
-def _state(pool: Pool) -> PoolState:
+def _pool_state(pool: Pool) -> PoolState:
     ready = leaving = 0
     for runner in pool.runners.values():
         if runner.state is RunnerState.READY:
@@ -173,16 +176,16 @@ def _state(pool: Pool) -> PoolState:
         else:
             leaving += runner.busy
     slots = pool.slots + pool.spares
-    is_starting = not ready and not pool.source.is_remote and pool.early_deaths < FAILED_STARTS_MAX
+    is_starting = not ready and not pool.source.is_remote and pool.failed_starts < FAILED_STARTS_MAX
     if not is_starting:
         slots = max(0, min(slots, ready + leaving - pool.lent)) if ready else 0
     return PoolState(
-        slots,
-        pool.long_slots,
-        pool.running_long,
-        pool.running_unknown,
-        max(1, pool.slots // UNKNOWN_SHARE),
-        pool.lent,
-        pool.form is Form.PROCESS,
-        is_starting,
+        slots=slots,
+        long_slots=pool.long_slots,
+        long=pool.running_long,
+        unknown=pool.running_unknown,
+        probes=max(1, pool.slots // SLOTS_PER_PROBE),
+        lent=pool.lent,
+        is_shared=pool.form is Form.PROCESS,
+        is_starting=is_starting,
     )

@@ -1,7 +1,8 @@
 """Watches running tasks for overruns, ignored timeouts and tasks that are stuck behind others.
 
-A short task that runs for more than twice the cutoff is reclassified as long. Its pool gets a spare slot if the reserve
-needs one, and its runner is reniced if the task continues. Tasks that are queued behind a slow task in its runner are
+An *overrun* is a short task that runs for more than twice the cutoff between short and long. It is reclassified as
+long. If it occupies a slot that is reserved for short tasks, its pool gets a spare slot, and its runner is reniced if
+the task continues. Tasks that are queued behind a slow task in its runner are
 recalled much earlier, after `STUCK_S`.
 """
 
@@ -55,8 +56,8 @@ class OverrunWatch:
 
     def _overran(self, pool: Pool, runner: RunnerLoad, batch: Batch, running_s: float, now: float) -> list[Label]:
         queue = batch.queue
-        pool.turn_long(batch)
-        runner.slow(batch)
+        pool.mark_long(batch)
+        runner.mark_slow(batch)
         pool.lanes[batch.lane].charge(queue.handler, running_s - batch.estimate_s)
         batch.estimate_s = running_s
         self._log.note(
@@ -86,7 +87,7 @@ class OverrunWatch:
         numbers: list[int] = []
         for batch in runner.batches:
             if any(number in stuck for number in batch.open_numbers()):
-                runner.slow(batch)
+                runner.mark_slow(batch)
             if not batch.is_recalled:
                 behind = [number for number in batch.open_numbers() if number not in stuck]
                 if behind:

@@ -3,6 +3,9 @@
 Each source has one pool per runner form, each pool has four lanes, and each lane has the queues of its handlers.
 `backlog` holds the queued tasks, `sender` chooses the next batch, `overrun_watch` inspects running tasks, and `pools/`
 decides the numbers of runners and slots. They share one list of instructions.
+
+In this module, `runner` is a runner's number, `load` is the scheduler's record of that runner, and `number` identifies
+a task while it is in a runner.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ class Scheduler:
         handlers: The executor's live mapping of declarations.
         workers: Number of long tasks that may run concurrently in processes.
         source: The first source, whose runners start before any task arrives. Use `add` for others.
-        is_admitted: See `Sender`.
+        is_admitted: Whether the caller offers only tasks that `Capacity` has admitted. See `Sender`.
     """
 
     def __init__(
@@ -74,13 +77,13 @@ class Scheduler:
         self._sender = Sender(labels, self.backlog, self.tally, self._out)
         self._sender.is_admitted = is_admitted
         self.view = CapacityView(labels, handlers, self.backlog)
-        self._watch = OverrunWatch(labels, handlers, self._log, self._out)
+        self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._out)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
         self._runner_number = 0
         self._changed: dict[tuple[str, str], Label] = {}
-        self._is_staffed = False
+        self._is_staffed = False  # cleared whenever runners may have to be started or resized
         self._is_stopping = False
-        self._fault: Exception | None = None
+        self._deferred_error: Exception | None = None
         self._refreshed_s = self._sized_s = -1.0
         self.tune(limits or Limits(), 0.0)
 
@@ -130,7 +133,7 @@ class Scheduler:
         pool, load = self._runners[runner]
         if load.state is RunnerState.STARTING:
             load.state = RunnerState.READY
-        pool.early_deaths, pool.start_at_s = 0, 0.0  # the source loads again, so reset the backoff
+        pool.failed_starts, pool.start_at_s = 0, 0.0  # the source loads again, so reset the backoff
         self.settle(now)
         self._is_staffed = False
 
@@ -181,20 +184,20 @@ class Scheduler:
         if runner not in self._runners:
             return [None] * len(numbers)
         pool, load = self._runners[runner]
-        runs = load.close(numbers)
+        groups = load.close(numbers)
         try:
-            for batch, part, is_over in runs:
+            for batch, part, is_over in groups:
                 if batch is not None:
                     count = len(part) - part.count(None)
                     load.last_ended = batch
                     self._sender.ended(pool, load, batch, count, now, is_over=is_over)
-                    self._upkeep.did(load, batch.queue.handler, count, now)
-        except Exception as fault:  # `instructions` raises it later, after these tasks have their outcomes
-            self._fault = fault
-            for batch, _, is_over in runs:
+                    self._upkeep.count_finished(load, batch.queue.handler, count, now)
+        except Exception as error:  # `instructions` raises it later, after these tasks have their outcomes
+            self._deferred_error = error
+            for batch, _, is_over in groups:
                 if batch is not None and is_over:
                     batch.forget()
-        return runs[0][1] if len(runs) == 1 else [task for _, part, _ in runs for task in part]
+        return groups[0][1] if len(groups) == 1 else [task for _, part, _ in groups for task in part]
 
     def returned(self, runner: int, numbers: Sequence[int], now: float) -> list[Task]:
         """Requeue tasks that were sent but never started. Return any that an internal error kept out of the queue."""
@@ -209,8 +212,8 @@ class Scheduler:
                 try:
                     self._sender.ended(pool, load, batch, len(tasks), now, is_over=is_over)
                     self.backlog.put_back(tasks, batch.queued_s, now, alone=batch.queue.alone)
-                except Exception as fault:  # deferred, as in `ended`
-                    self._fault = fault
+                except Exception as error:  # deferred, as in `ended`
+                    self._deferred_error = error
                     displaced += tasks
                     if is_over:
                         batch.forget()
@@ -221,12 +224,12 @@ class Scheduler:
     ) -> None:
         """Record `count` finished runs, of which `samples` were measured."""
         self.tally.ran(handler, samples, count)
-        self._relabelled(self.labels.observe(handler, kind, samples, count, now), now)
+        self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)
         queue = self.backlog.find(handler, kind)
         if queue is None:
             return
         if queue.is_unknown:
-            self.backlog.learned(queue, now)
+            self.backlog.update_known(queue, now)
         if queue.form is not Form.PROCESS:
             pool = self.backlog.pool_of(queue)
             if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
@@ -237,10 +240,10 @@ class Scheduler:
         if runner in self._runners:
             pool, load = self._runners[runner]
             spares, running_long = pool.spares, pool.running_long
-            self._relabelled(self._watch.looked(pool, load, running, now), now)
+            self._apply_label_changes(self._overrun_watch.looked(pool, load, running, now), now)
             if pool.running_long != running_long:
                 for batch in load.batches:
-                    self.backlog.weigh(pool, batch)
+                    self.backlog.update_loads(pool, batch)
             if pool.spares != spares:
                 self._is_staffed = False
 
@@ -264,17 +267,17 @@ class Scheduler:
             pool, load = self._runners[runner]
             batch = load.find(number)
             if batch is not None and pool.lend(batch, waits=waits):
-                self.backlog.weigh(pool, batch)
+                self.backlog.update_loads(pool, batch)
                 self._is_staffed = False
 
     # Labels, limits, gauges, time.
 
     def tell(self, labels: Sequence[Label], now: float) -> None:
         """Replace the labels that were received from other nodes."""
-        self._relabelled(self.labels.tell(labels), now)
+        self._apply_label_changes(self.labels.tell(labels), now)
         self.view.revision += 1
         for queue in self.backlog.queues():
-            self.backlog.learned(queue, now)
+            self.backlog.update_known(queue, now)
 
     def label_changes(self) -> list[Label]:
         """Return the labels that have changed since the last call."""
@@ -302,7 +305,7 @@ class Scheduler:
         if now - self._refreshed_s < REFRESH_S:
             return
         self._refreshed_s = now
-        self._relabelled(self.labels.tick(now), now)
+        self._apply_label_changes(self.labels.tick(now), now)
         for pool in self.pools.values():
             for lane in pool.lanes.values():
                 lane.refresh(now)
@@ -310,7 +313,7 @@ class Scheduler:
             self._sized_s = now
             self.backlog.forget_idle(now)
             self._upkeep.forget(self.backlog.queues())
-            self.view.tell_pools()
+            self.view.update_outside_backlogs()
             self._upkeep.tick(now)
             self._is_staffed = False
 
@@ -319,8 +322,8 @@ class Scheduler:
 
         Raises any deferred internal error, after which the scheduler's state is invalid.
         """
-        if self._fault is not None:
-            raise self._fault
+        if self._deferred_error is not None:
+            raise self._deferred_error
         self.backlog.gather(now)  # also while stopping, or `gathers_until_s` would stay in the past
         if not self._is_stopping:
             if not self._is_staffed or self.backlog.needs_runners or now >= self._upkeep.start_s:
@@ -340,7 +343,7 @@ class Scheduler:
         self._runner_number += 1
         return self._runner_number
 
-    def _relabelled(self, changes: Sequence[Label], now: float) -> None:
+    def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
         for label in changes:
             self._changed[label.handler, label.kind] = label
             self.backlog.relabel(label.handler, label.kind, now)

@@ -1,15 +1,18 @@
-"""Chooses the next batch for each free slot. Short tasks go first, and long tasks run only outside the reserve.
+"""Chooses the next batch of tasks for each free worker slot, and issues the `Send` instructions.
 
-A long task goes first if none is running, so long tasks cannot starve. Unknown tasks get slots as if they were long,
-but a few probes may run in the reserve. When no slot is free, one batch of brief tasks is sent ahead, so that the
-runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
+Short tasks go first, and long tasks may not use the slots that are reserved for short ones (the *reserve*). However, a
+long task goes first if none is running, so long tasks cannot starve. *Unknown* tasks, whose handler has not been
+measured yet, get slots as if they were long, but a few of them (*probes*) may run in the reserve.
+
+Tasks are *brief* if several fit into a batch of about 2 ms. When no slot is free, one batch of brief tasks is sent
+ahead, so that the runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
 """
 
 from __future__ import annotations
 
 from quorate.executor.capacity.snapshot import short_load
 from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.fair_heap import QueueKey
+from quorate.executor.lanes.fair_heap import LEVEL, QUEUE, QUEUED_S, QueueKey
 from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.pools.instructions import Instruction, Renice, Send
 from quorate.executor.pools.pool import Pool
@@ -19,7 +22,7 @@ from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.task import Form
 
 # Sending a batch costs about 20 us, so tasks are split among runners only in parts with at least this much work.
-BATCH_WORTH_S = 0.0001
+BATCH_WORK_MIN_S = 0.0001
 ESTIMATE_UNKNOWN_S = 0.01  # charged for an unmeasured task, and corrected when it ends
 
 
@@ -43,13 +46,13 @@ class Sender:
                 key = self._next(pool, now)
                 if key is None:
                     return
-                is_long = key[4].lane.is_long
-                runner = pool.place(is_long=is_long)
-                assert runner is not None, "a pool with a place has a runner for it"
+                is_long = key[QUEUE].lane.is_long
+                runner = pool.pick_runner(is_long=is_long)
+                assert runner is not None, "a pool with a free slot has a runner for it"
                 if is_long and pool.form is Form.PROCESS and not runner.is_long:
                     runner.is_long = True
                     self._out.append(Renice(runner=runner.number))
-                self._send(pool, runner, key[4], pool.free, now)
+                self._send(pool, runner, key[QUEUE], pool.free, now)
             else:
                 runner = pool.place_ahead()
                 if runner is None or (self.is_admitted and self._needs_free_slot(pool, now)):
@@ -57,7 +60,7 @@ class Sender:
                 key = self._next_brief(pool, now)
                 if key is None:
                     return
-                self._send(pool, runner, key[4], pool.slots, now)
+                self._send(pool, runner, key[QUEUE], pool.slots, now)
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
         long = self._best_long(pool, now) if pool.may_start_long() else None
@@ -68,7 +71,7 @@ class Sender:
     def _needs_free_slot(self, pool: Pool, now: float) -> bool:
         """Return whether the next task cannot be sent ahead. It would starve if brief batches kept every slot busy."""
         key = self._next(pool, now)
-        return key is not None and (key[4].lane.is_long or key[4].is_unknown)
+        return key is not None and (key[QUEUE].lane.is_long or key[QUEUE].is_unknown)
 
     def _best_long(self, pool: Pool, now: float) -> QueueKey | None:
         best: QueueKey | None = None
@@ -98,11 +101,12 @@ class Sender:
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
                 best = _older(best, self._backlog.best(lane, now, unknown=False))
-        if best is None or self._labels.batch_tasks(best[4].handler, best[4].kind) == 1:
+        if best is None or self._labels.batch_tasks(best[QUEUE].handler, best[QUEUE].kind) == 1:
             return None
         return best
 
-    def _send(self, pool: Pool, runner: RunnerLoad, queue: HandlerQueue, places: int, now: float) -> None:
+    def _send(self, pool: Pool, runner: RunnerLoad, queue: HandlerQueue, slots: int, now: float) -> None:
+        """Take a batch from the queue and send it. Brief tasks are divided evenly among `slots` slots."""
         lane = pool.lanes[queue.lane]
         is_long, is_unknown = queue.lane.is_long, queue.is_unknown
         mean_s = self._labels.mean_s(queue.handler, queue.kind)
@@ -111,9 +115,9 @@ class Sender:
             tasks_max = self._labels.batch_tasks(queue.handler, queue.kind)
         is_brief = tasks_max > 1
         if is_brief:
-            share = -(-queue.queued // places)
-            worth = int(BATCH_WORTH_S / mean_s) if mean_s else 1
-            tasks_max = min(tasks_max, max(share, worth, 1))
+            share = -(-queue.queued // slots)  # an equal share for each slot, rounded up
+            tasks_min = int(BATCH_WORK_MIN_S / mean_s) if mean_s else 1
+            tasks_max = min(tasks_max, max(share, tasks_min, 1))
             if pool.form is not Form.PROCESS:
                 free = min(self._backlog.uses[queue.handler].free(queue), self._backlog.lane_free(queue.lane))
                 tasks_max = max(1, min(tasks_max, free))
@@ -137,7 +141,7 @@ class Sender:
         self._number += len(tasks)
         pool.occupy(runner, batch)
         self._backlog.began(batch, len(tasks))
-        self._backlog.weigh(pool, batch)
+        self._backlog.update_loads(pool, batch)
         stored_s = tasks[0].stored_s
         self._tally.sent(queue.handler, len(tasks), now - stored_s if stored_s else None)
         lane.charge(queue.handler, estimate_s)
@@ -153,7 +157,7 @@ class Sender:
             pool.lanes[batch.lane].charge(batch.queue.handler, used_s - batch.estimate_s)
             if runner.slots == 1 and runner.batches:
                 runner.batches[0].began_s = now
-        self._backlog.weigh(pool, batch)
+        self._backlog.update_loads(pool, batch)
         self._backlog.ended(batch, tasks, now, is_over=is_over)
 
 
@@ -161,4 +165,4 @@ def _older(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:
     """Choose between two lanes' keys by level and then age. Served seconds are comparable only within a lane."""
     if one is None or other is None:
         return other if one is None else one
-    return one if (one[0], one[2]) <= (other[0], other[2]) else other
+    return one if (one[LEVEL], one[QUEUED_S]) <= (other[LEVEL], other[QUEUED_S]) else other

@@ -11,7 +11,7 @@ from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.task import Form, Lane, LaneStatistics, RunnerStatistics
 
 _LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
-_NONE = dict.fromkeys(Lane, 0)
+_ZEROS = dict.fromkeys(Lane, 0)
 
 
 def slots(pools: Pools) -> dict[Lane, int]:
@@ -39,20 +39,20 @@ def slots(pools: Pools) -> dict[Lane, int]:
 
 def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
     """Return how many more tasks each lane wants, or 0 for a paused lane. Called in every turn of the executor."""
-    places = slots(pools)
-    queued, blocked = _NONE.copy(), _NONE.copy()
+    lane_slots = slots(pools)
+    queued, blocked = _ZEROS.copy(), _ZEROS.copy()
     for pool in pools.values():
         if pool.has_queued:
             # Tasks without a connected remote worker count as blocked, so they do not keep other tasks out.
-            is_away = pool.source.is_remote and not pool.slots
+            is_disconnected = pool.source.is_remote and not pool.slots
             for lane, queue in pool.lanes.items():
                 queued[lane] += queue.queued
-                blocked[lane] += queue.queued if is_away else queue.blocked
+                blocked[lane] += queue.queued if is_disconnected else queue.blocked
     means, paused = backlog.means, backlog.limits.paused_lanes
     return {
         lane: 0
         if lane in paused
-        else demand.room(slots=places[lane], mean_s=means[lane].mean_s, queued=queued[lane], blocked=blocked[lane])
+        else demand.room(slots=lane_slots[lane], mean_s=means[lane].mean_s, queued=queued[lane], blocked=blocked[lane])
         for lane in _LANES
     }
 
@@ -61,7 +61,7 @@ def lane_statistics(
     pools: Pools, backlog: Backlog, labels: Labels, lane_rooms: Mapping[Lane, int]
 ) -> dict[Lane, LaneStatistics]:
     """Return the current statistics of each lane. `running` counts a batch of brief tasks in a process once."""
-    places = slots(pools)
+    lane_slots = slots(pools)
     backlog_s, waits_since_s = dict.fromkeys(Lane, 0.0), dict.fromkeys(Lane, 0.0)
     for queue in backlog.queues():
         if stored_s := queue.stored_s:
@@ -72,7 +72,7 @@ def lane_statistics(
         lane: LaneStatistics(
             queued=sum(pool.lanes[lane].queued for pool in pools.values()),
             running=backlog.lane_running[lane],
-            slots=places[lane],
+            slots=lane_slots[lane],
             room=lane_rooms[lane],
             backlog_s=backlog_s[lane],
             mean_s=backlog.means[lane].mean_s,

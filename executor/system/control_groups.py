@@ -45,8 +45,10 @@ class ControlGroups:
         self._unified: list[Path] = []
         self._memory: list[tuple[Path, _Files]] = []
         self._cpu: list[Path] = []
-        for controllers, root, mounted in map(_mount, mounts):
-            levels = [list(_levels(root, mounted, paths[name])) for name in sorted(controllers & paths.keys())]
+        for controllers, root, mount_point in map(_parse_mount, mounts):
+            levels = [
+                list(_group_and_parents(root, mount_point, paths[name])) for name in sorted(controllers & paths.keys())
+            ]
             if "" in controllers and "" in paths:
                 self._unified = levels[0]
                 self._memory += [(level, _V2) for level in levels[0]]
@@ -57,19 +59,24 @@ class ControlGroups:
 
     def cores(self) -> float | None:
         """Return the smallest CPU quota in cores, or `None` if there is no quota."""
-        quotas = [_quota(_words(level / "cpu.max")) for level in self._unified]
+        quotas = [_quota(_read_fields(level / "cpu.max")) for level in self._unified]
         quotas += [
-            _quota(_words(level / "cpu.cfs_quota_us") + _words(level / "cpu.cfs_period_us")) for level in self._cpu
+            _quota(_read_fields(level / "cpu.cfs_quota_us") + _read_fields(level / "cpu.cfs_period_us"))
+            for level in self._cpu
         ]
         return min((quota for quota in quotas if quota is not None), default=None)
 
     def memory(self) -> Iterator[tuple[int, int]]:
         """Yield `(bytes in use, limit)` for each group that has a memory limit."""
         for level, files in self._memory:
-            found = [int(words[0]) for name in files.limits if (words := _words(level / name)) and words[0].isdigit()]
+            found = [
+                int(fields[0])
+                for name in files.limits
+                if (fields := _read_fields(level / name)) and fields[0].isdigit()
+            ]
             limits = [limit for limit in found if limit < _UNLIMITED_BYTES]
-            if limits and (used := _words(level / files.used)):
-                stat = _words(level / "memory.stat")
+            if limits and (used := _read_fields(level / files.used)):
+                stat = _read_fields(level / "memory.stat")
                 cached = int(stat[stat.index(files.cached) + 1]) if files.cached in stat else 0
                 yield int(used[0]) - cached, min(limits)
 
@@ -81,39 +88,40 @@ class ControlGroups:
         return found if found.is_file() else None
 
 
-def _mount(line: str) -> tuple[frozenset[str], str, Path]:
+def _parse_mount(line: str) -> tuple[frozenset[str], str, Path]:
     """Parse a line of mountinfo into `(controllers, root, mount point)`.
 
     For cgroup v2 the only controller is "". Other file systems have no controllers.
     """
     before, _, after = line.partition(" - ")
-    root, mounted = before.split()[3:5]
+    root, mount_point = before.split()[3:5]
     kind, _, options = after.split(maxsplit=2)
     controllers = {"cgroup": frozenset(options.split(",")), "cgroup2": frozenset({""})}.get(kind, frozenset())
-    return controllers, root, Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mounted))  # unescape
+    unescaped = re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mount_point)
+    return controllers, root, Path(unescaped)
 
 
-def _levels(root: str, mounted: Path, path: str) -> Iterator[Path]:
-    """Yield the group's directory and those of its parents. `root` is the group that is mounted at `mounted`."""
+def _group_and_parents(root: str, mount_point: Path, path: str) -> Iterator[Path]:
+    """Yield the group's directory and those of its parents. `root` is the group that is mounted at `mount_point`."""
     inner = path.removeprefix(root) if path.startswith(root) else ""
-    level = mounted / inner.lstrip("/")
+    level = mount_point / inner.lstrip("/")
     if ".." in level.parts or not level.is_dir():
-        level = mounted  # `path` is a path on the host, which this container cannot see
-    while level != mounted:
+        level = mount_point  # `path` is a path on the host, which this container cannot see
+    while level != mount_point:
         yield level
         level = level.parent
-    yield mounted
+    yield mount_point
 
 
-def _words(path: Path) -> list[str]:
+def _read_fields(path: Path) -> list[str]:
     try:
         return path.read_text().split()
     except OSError:
         return []
 
 
-def _quota(words: list[str]) -> float | None:
+def _quota(fields: list[str]) -> float | None:
     """Convert "QUOTA PERIOD" to cores. Return `None` if the quota is "max" or -1."""
-    if len(words) != 2 or not all(word.isdigit() for word in words) or int(words[1]) == 0:
+    if len(fields) != 2 or not all(field.isdigit() for field in fields) or int(fields[1]) == 0:
         return None
-    return int(words[0]) / int(words[1])
+    return int(fields[0]) / int(fields[1])

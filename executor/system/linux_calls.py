@@ -20,14 +20,14 @@ def memory_file(name: str) -> int:
     """Create an anonymous in-memory file and return its descriptor."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name, os.MFD_CLOEXEC)
-    return _checked(_library().memfd_create(name.encode(), CLOSE_ON_EXEC))
+    return _checked(_libc().memfd_create(name.encode(), CLOSE_ON_EXEC))
 
 
 def pidfd_open(pid: int) -> int:
     """Return a descriptor that becomes readable when the process exits."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    return _checked(_library().syscall(PIDFD_OPEN, pid, 0))
+    return _checked(_libc().syscall(PIDFD_OPEN, pid, 0))
 
 
 def kill_process(pid: int, descriptor: int) -> None:
@@ -58,8 +58,8 @@ class ProcessEnds:
         except OSError as error:
             if error.errno not in (errno.ENOSYS, errno.EPERM):
                 raise
-        reading, self._pipes[pid] = os.pipe()
-        return reading
+        read_end, self._pipes[pid] = os.pipe()
+        return read_end
 
     def look(self) -> None:
         """Close the pipes of processes that have exited. Call this often, and before each wait."""
@@ -68,8 +68,8 @@ class ProcessEnds:
 
     def forget_all(self) -> None:
         """Close the inherited write ends in a forked child. Only its parent watches the processes."""
-        for writing in self._pipes.values():
-            os.close(writing)
+        for write_end in self._pipes.values():
+            os.close(write_end)
         self._pipes.clear()
 
     def _has_ended(self, pid: int) -> bool:
@@ -78,7 +78,7 @@ class ProcessEnds:
         return os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
 
 
-def _library() -> ctypes.CDLL:
+def _libc() -> ctypes.CDLL:
     return ctypes.CDLL(None, use_errno=True)
 
 

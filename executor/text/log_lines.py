@@ -15,7 +15,7 @@ from quorate.executor.task import LogForm
 from quorate.executor.text.printable import printable, printable_json
 
 TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
-OF_EVERY_RECORD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "task"}
+STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "task"}
 
 
 class LoggedTask(NamedTuple):
@@ -49,7 +49,9 @@ class JsonLines(logging.Formatter):
         task = getattr(record, "task", None)
         if isinstance(task, LoggedTask):
             fields |= task._asdict()
-        fields |= {name: value for name, value in vars(record).items() if name not in OF_EVERY_RECORD | fields.keys()}
+        fields |= {
+            name: value for name, value in vars(record).items() if name not in STANDARD_ATTRIBUTES | fields.keys()
+        }
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)
         if record.stack_info:

@@ -38,7 +38,7 @@ from quorate.executor.typed_values.flattening import contains_model, flatten, is
 
 T = TypeVar("T")
 ERRORS_SHOWN_MAX = 5
-CLASSES_REMEMBERED_MAX = 1024
+CLASSES_CACHED_MAX = 1024
 
 # The type that is built for each annotation of a collection.
 _COLLECTIONS: dict[object, Callable[[Any], object]] = {
@@ -65,7 +65,7 @@ _PARSERS: dict[tuple[type, type], Callable[[Any], object]] = {
 }
 
 
-class _Misfit(PayloadError):
+class _Mismatch(PayloadError):
     """The value does not fit one type. Unlike other errors, this lets a union try its next member."""
 
 
@@ -99,15 +99,19 @@ def convert_at(path: str, value: object, annotation: object, *, by_alias: bool) 
     """Like `convert`, with `path` as the value's name in errors. `by_alias` also accepts pydantic's field aliases."""
     try:
         return _Converter(by_alias, {}).convert(value, annotation, path)
-    except _Misfit as misfit:
-        raise PayloadError(str(misfit)) from None
+    except _Mismatch as mismatch:
+        raise PayloadError(str(mismatch)) from None
     except RecursionError:
         raise PayloadError(f"{path} is nested too deeply; flatten it") from None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Converter:
-    """`variables` has the arguments of the enclosing generic class or alias, each with the converter of its scope."""
+    """Converts values within one scope of type variables.
+
+    `variables` maps each type variable of the enclosing generic class or alias to its argument, together with the
+    converter in whose scope that argument was written.
+    """
 
     by_alias: bool
     variables: Mapping[object, tuple[_Converter, object]]
@@ -115,39 +119,39 @@ class _Converter:
     def convert(self, value: Any, annotation: Any, path: str) -> Any:
         if annotation is type(value) or annotation is Any or annotation is object:
             return value
-        kind, parts = get_origin(annotation) or annotation, get_args(annotation)
+        kind, type_args = get_origin(annotation) or annotation, get_args(annotation)
         if isinstance(kind, TypeVar):
             scope, actual = self.variables.get(kind, (self, kind.__bound__ or Any))
             return scope.convert(value, actual, path)
         if kind in (Annotated, Final, Required, NotRequired):
-            return self.convert(value, parts[0] if parts else Any, path)
+            return self.convert(value, type_args[0] if type_args else Any, path)
         if kind is Union or kind is UnionType:
-            return self._union(value, parts, path)
+            return self._union(value, type_args, path)
         if kind is Literal:
-            return _choice(value, parts, path)
+            return _choice(value, type_args, path)
         if hasattr(kind, "__supertype__"):  # a NewType
             return self.convert(value, kind.__supertype__, path)
         if type(kind).__name__ == "TypeAliasType":
-            return self._inside(kind, parts).convert(value, kind.__value__, path)
+            return self._scope_of(kind, type_args).convert(value, kind.__value__, path)
         if not isinstance(kind, type):
             raise PayloadError(f"{path}: the annotation {annotation!r} is not supported; use a class, or Any")
         if hasattr(kind, "__pydantic_validator__"):
             return self._pydantic_model(value, kind, path)
         if dataclasses.is_dataclass(kind) or _is_typed_dict(kind) or _is_named_tuple(kind):
-            return self._inside(kind, parts)._class_with_fields(value, kind, path)
+            return self._scope_of(kind, type_args)._class_with_fields(value, kind, path)
         if kind in _MAPPINGS:
-            return self._mapping(value, kind, parts, path)
+            return self._mapping(value, kind, type_args, path)
         if kind in _COLLECTIONS or kind is tuple:
-            return self._collection(value, kind, parts, path)
+            return self._collection(value, kind, type_args, path)
         return _scalar(value, kind, path)
 
-    def _inside(self, generic: Any, arguments: tuple[Any, ...]) -> _Converter:
+    def _scope_of(self, generic: Any, arguments: tuple[Any, ...]) -> _Converter:
         """Return the converter for the fields of a class, with its type variables and those of its bases bound."""
         names = getattr(generic, "__parameters__", ())
         variables = {name: (self, actual) for name, actual in zip(names, arguments, strict=False)}
-        inside = _Converter(self.by_alias, variables)
+        scope = _Converter(self.by_alias, variables)
         for base in getattr(generic, "__orig_bases__", ()):
-            variables = {**inside._inside(get_origin(base), get_args(base)).variables, **variables}
+            variables = {**scope._scope_of(get_origin(base), get_args(base)).variables, **variables}
         return _Converter(self.by_alias, variables)
 
     def _union(self, value: object, members: tuple[Any, ...], path: str) -> Any:
@@ -162,10 +166,10 @@ class _Converter:
         for member in same_fields or members:
             try:
                 fits.append((member, self.convert(value, member, path)))
-            except _Misfit as misfit:
-                reasons.append(str(misfit))
+            except _Mismatch as mismatch:
+                reasons.append(str(mismatch))
         if not fits:
-            raise _Misfit(f"{path} fits no member of its union ({'; '.join(reasons):.1000})")
+            raise _Mismatch(f"{path} fits no member of its union ({'; '.join(reasons):.1000})")
         models = [(member, one) for member, one in fits if contains_model(one)]
         if len(models) > 1:
             names = " and ".join(_name(member) for member, _ in models)
@@ -173,7 +177,7 @@ class _Converter:
         return (models or fits)[0][1]
 
     def _pydantic_model(self, value: object, kind: Any, path: str) -> Any:
-        with _building(kind, path):  # not strict, because tuples, sets and enums arrive in their plain form
+        with _errors_as_mismatch(kind, path):  # not strict, because tuples, sets and enums arrive in their plain form
             return kind.__pydantic_validator__.validate_python(
                 value, strict=False, by_name=True, by_alias=self.by_alias
             )
@@ -185,25 +189,27 @@ class _Converter:
         if type(value) is not dict:
             raise _expected(kind, value, path)
         if unknown := [name for name in value if name not in annotations]:
-            raise _Misfit(f"{path}: {_name(kind)} has no field {unknown[0]!r:.100}")
+            raise _Mismatch(f"{path}: {_name(kind)} has no field {unknown[0]!r:.100}")
         for name in sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
             if get_origin(annotations[name]) is not NotRequired:  # a TypedDict misreads a postponed NotRequired
-                raise _Misfit(f"{path}: the field {name!r} of {_name(kind)} is missing")
-        given = {
+                raise _Mismatch(f"{path}: the field {name!r} of {_name(kind)} is missing")
+        init_values = {
             name: self.convert(value[name], one, f"{path}.{name}") for name, one in annotations.items() if name in value
         }
         fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
-        later = {one.name: given.pop(one.name) for one in fields if not one.init and one.name in given}
-        with _building(kind, path):
-            built = kind(**given)
-            for name, one in later.items():
+        non_init_values = {
+            one.name: init_values.pop(one.name) for one in fields if not one.init and one.name in init_values
+        }
+        with _errors_as_mismatch(kind, path):
+            built = kind(**init_values)
+            for name, one in non_init_values.items():
                 object.__setattr__(built, name, one)  # also works for a frozen dataclass
         return built
 
-    def _mapping(self, value: object, kind: type, parts: tuple[Any, ...], path: str) -> Any:
+    def _mapping(self, value: object, kind: type, type_args: tuple[Any, ...], path: str) -> Any:
         if type(value) is not dict:
             raise _expected(kind, value, path)
-        keys, items = parts or (Any, Any)
+        keys, items = type_args or (Any, Any)
         return _MAPPINGS[kind](
             (self._key(name, keys, path), self.convert(one, items, f"{path}[{name!r}]")) for name, one in value.items()
         )
@@ -211,21 +217,21 @@ class _Converter:
     def _key(self, name: object, annotation: object, path: str) -> Any:
         try:
             return self.convert(name, annotation, f"{path} key")
-        except _Misfit:
+        except _Mismatch:
             if isinstance(name, str):  # JSON has only text keys
-                with suppress(ValueError, _Misfit):
+                with suppress(ValueError, _Mismatch):
                     return self.convert(int(name), annotation, path)
             raise
 
-    def _collection(self, value: object, kind: type, parts: tuple[Any, ...], path: str) -> Any:
+    def _collection(self, value: object, kind: type, type_args: tuple[Any, ...], path: str) -> Any:
         if type(value) is not list:
             raise _expected(kind, value, path)
-        if kind is not tuple or not parts or parts[-1] is Ellipsis:
-            parts = (parts[0] if parts else Any,) * len(value)
-        elif len(parts) != len(value):
-            raise _Misfit(f"{path}: expected {len(parts)} items, but got {len(value)}")
-        items = [self.convert(one, parts[at], f"{path}[{at}]") for at, one in enumerate(value)]
-        with _building(kind, path):
+        if kind is not tuple or not type_args or type_args[-1] is Ellipsis:
+            type_args = (type_args[0] if type_args else Any,) * len(value)
+        elif len(type_args) != len(value):
+            raise _Mismatch(f"{path}: expected {len(type_args)} items, but got {len(value)}")
+        items = [self.convert(one, type_args[at], f"{path}[{at}]") for at, one in enumerate(value)]
+        with _errors_as_mismatch(kind, path):
             return _COLLECTIONS.get(kind, tuple)(items)
 
 
@@ -248,7 +254,7 @@ def _scalar(value: Any, kind: type, path: str) -> Any:
     except (ValueError, TypeError, ArithmeticError):
         raise _expected(kind, value, path) from None
     if isinstance(parsed, datetime) and parsed.utcoffset() is None:
-        raise _Misfit(f"{path}: {value!r} has no time zone; add an offset, such as Z or +01:00")
+        raise _Mismatch(f"{path}: {value!r} has no time zone; add an offset, such as Z or +01:00")
     return parsed
 
 
@@ -258,11 +264,11 @@ def _choice(value: object, choices: tuple[object, ...], path: str) -> object:
     for choice, one in zip(choices, plain, strict=True):
         if type(one) is type(value) and one == value:
             return choice
-    raise _Misfit(f"{path}: expected one of {plain!r:.200}, but got {value!r:.60}")
+    raise _Mismatch(f"{path}: expected one of {plain!r:.200}, but got {value!r:.60}")
 
 
 @contextmanager
-def _building(kind: type, path: str) -> Iterator[None]:
+def _errors_as_mismatch(kind: type, path: str) -> Iterator[None]:
     """Report an exception from a constructor or validator as a value that does not fit."""
     try:
         yield
@@ -270,13 +276,13 @@ def _building(kind: type, path: str) -> Iterator[None]:
         raise
     except Exception as error:
         if type(error).__module__.startswith("pydantic_core") and hasattr(error, "errors"):
-            wrong = error.errors()[:ERRORS_SHOWN_MAX]
-            text = "; ".join(f"{'.'.join(map(str, (path, *one['loc'])))}: {one['msg']}" for one in wrong)
-            raise _Misfit(text) from None
-        raise _Misfit(f"{path}: cannot create a {_name(kind)}: {type(error).__name__}: {error}") from None
+            errors = error.errors()[:ERRORS_SHOWN_MAX]
+            text = "; ".join(f"{'.'.join(map(str, (path, *one['loc'])))}: {one['msg']}" for one in errors)
+            raise _Mismatch(text) from None
+        raise _Mismatch(f"{path}: cannot create a {_name(kind)}: {type(error).__name__}: {error}") from None
 
 
-@lru_cache(maxsize=CLASSES_REMEMBERED_MAX)
+@lru_cache(maxsize=CLASSES_CACHED_MAX)
 def _annotations(kind: type) -> dict[str, Any]:
     """Return the annotations of a class's fields. Literals come first, so that a union rejects a wrong member early."""
     try:
@@ -325,8 +331,8 @@ def _is_named_tuple(kind: type) -> bool:
     return issubclass(kind, tuple) and hasattr(kind, "_fields")
 
 
-def _expected(kind: type, value: object, path: str) -> _Misfit:
-    return _Misfit(f"{path}: expected {_name(kind)}, but got {value!r:.60}")
+def _expected(kind: type, value: object, path: str) -> _Mismatch:
+    return _Mismatch(f"{path}: expected {_name(kind)}, but got {value!r:.60}")
 
 
 def _name(annotation: object) -> str:
