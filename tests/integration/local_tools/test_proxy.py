@@ -1,4 +1,4 @@
-"""The proxy between nodes does what its rules say, by direction, and tells apart who dials; a network of proxies strikes one way alone."""
+"""Tests the fault-injection proxy: cuts, resets, delay, loss and bandwidth limits, each applied per direction."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.timing import assert_fast_once, timed
 pytestmark = pytest.mark.integration
 
 LONG_S = 10.0
-A_MOMENT_S = 0.15  # only ever waited for what must NOT come
+A_MOMENT_S = 0.15  # used only to check that nothing arrives
 
 
 def hello(node: str, to: str) -> bytes:
@@ -29,7 +29,7 @@ def hello(node: str, to: str) -> bytes:
 
 
 class Receiver:
-    """Bound in a node's place: keeps what each connection brings."""
+    """Listens in place of a node, and collects the accepted connections."""
 
     def __init__(self, address: str) -> None:
         host, port = address.split(":")
@@ -76,7 +76,7 @@ class World:
         return connection
 
     def connect(self, sender: str, receiver: str) -> tuple[socket.socket, socket.socket]:
-        """Both ends of a connection whose hello has arrived."""
+        """Return both ends of a new connection, once its hello has arrived."""
         near = self.dial(sender, receiver)
         far = self.receivers[receiver].next()
         self._sockets.append(far)
@@ -108,7 +108,7 @@ def expect_silence(connection: socket.socket) -> None:
 
 
 def send_until_full(connection: socket.socket, most: int = 1 << 30) -> int:
-    """How many bytes all buffers on the way took."""
+    """Send until the buffers are full, and return the number of bytes sent."""
     connection.settimeout(1.0)
     sent = 0
     while sent < most:
@@ -128,7 +128,7 @@ def world() -> Iterator[World]:
         world.close()
 
 
-def test_bytes_pass_both_ways_and_an_end_is_passed_on(world: World) -> None:
+def test_proxy_forwards_data_both_ways_and_forwards_a_close(world: World) -> None:
     near, far = world.connect(world.a, world.b)
     near.sendall(b"there")
     expect(far, b"there")
@@ -138,7 +138,7 @@ def test_bytes_pass_both_ways_and_an_end_is_passed_on(world: World) -> None:
     assert far.recv(1) == b""
 
 
-def test_a_one_way_cut_holds_one_direction_and_gives_it_back_after_healing(world: World) -> None:
+def test_a_one_way_cut_holds_data_until_it_is_healed(world: World) -> None:
     near, far = world.connect(world.a, world.b)
 
     world.proxy.set_rule(world.a, world.b, Rule(cut=True))
@@ -151,7 +151,7 @@ def test_a_one_way_cut_holds_one_direction_and_gives_it_back_after_healing(world
     expect(far, b"lost?")
 
 
-def test_a_rule_follows_the_sender_not_who_dialled(world: World) -> None:
+def test_a_rule_applies_by_sender_and_not_by_dialer(world: World) -> None:
     near, far = world.connect(world.b, world.a)  # b dialled: what a sends to b are answers here
 
     world.proxy.set_rule(world.a, world.b, Rule(cut=True))
@@ -162,7 +162,7 @@ def test_a_rule_follows_the_sender_not_who_dialled(world: World) -> None:
     expect_silence(near)
 
 
-def test_a_cut_is_a_black_hole_not_a_reset_also_for_an_end(world: World) -> None:
+def test_a_cut_holds_data_and_closes_without_a_reset(world: World) -> None:
     near, far = world.connect(world.a, world.b)
     world.proxy.cut([world.a], [world.b])
     near.sendall(b"last words")
@@ -173,7 +173,7 @@ def test_a_cut_is_a_black_hole_not_a_reset_also_for_an_end(world: World) -> None
     assert far.recv(1) == b""
 
 
-def test_who_dials_into_a_cut_is_heard_after_healing_or_never_if_it_gave_up(world: World) -> None:
+def test_a_dial_during_a_cut_arrives_after_healing_unless_it_was_abandoned(world: World) -> None:
     world.proxy.set_rule(world.b, world.a, Rule(cut=True))  # the answer to a dial would be lost
     given_up = world.dial(world.a, world.b)
     given_up.close()
@@ -191,7 +191,7 @@ def test_who_dials_into_a_cut_is_heard_after_healing_or_never_if_it_gave_up(worl
     far.close()
 
 
-def test_a_reset_ends_both_ends_aloud_and_only_this_pair(world: World) -> None:
+def test_a_reset_closes_both_ends_of_the_connection(world: World) -> None:
     near, far = world.connect(world.a, world.b)
     assert world.proxy.reset(world.b, world.a) == 1
     for end in (near, far):
@@ -214,7 +214,7 @@ def test_delay_is_a_lower_bound_and_keeps_the_order(world: World) -> None:
     assert_fast_once(timed(send), below_s=1.0)  # the delays do not add up
 
 
-def test_what_is_lost_comes_when_it_was_sent_again(world: World) -> None:
+def test_packet_loss_delays_data_by_the_retransmission_time(world: World) -> None:
     near, far = world.connect(world.a, world.b)
     world.proxy.set_rule(world.a, world.b, Rule(loss=1.0))
     began = time.monotonic()
@@ -223,7 +223,7 @@ def test_what_is_lost_comes_when_it_was_sent_again(world: World) -> None:
     assert time.monotonic() - began >= RETRANSMIT_S
 
 
-def test_bandwidth_is_a_bound(world: World) -> None:
+def test_bandwidth_limit_slows_a_transfer(world: World) -> None:
     near, far = world.connect(world.a, world.b)
     world.proxy.set_rule(world.a, world.b, Rule(bandwidth_bytes_s=1_000_000))
     began = time.monotonic()
@@ -231,10 +231,10 @@ def test_bandwidth_is_a_bound(world: World) -> None:
     sending.start()
     expect(far, bytes(300_000))
     sending.join()
-    assert time.monotonic() - began >= 0.2  # the last chunk is paid for after it has arrived
+    assert time.monotonic() - began >= 0.2  # the last chunk's delay applies only after it has arrived
 
 
-def test_who_dials_a_dead_node_or_says_no_hello_is_hung_up_on(world: World) -> None:
+def test_dialing_a_dead_node_or_sending_no_hello_causes_a_reset(world: World) -> None:
     world.receivers[world.b].close()
     dead = world.dial(world.a, world.b)
     dead.settimeout(LONG_S)
@@ -247,7 +247,7 @@ def test_who_dials_a_dead_node_or_says_no_hello_is_hung_up_on(world: World) -> N
             stranger.recv(1)
 
 
-def test_a_hello_is_read_from_pieces() -> None:
+def test_the_source_is_parsed_only_from_a_complete_hello() -> None:
     data = hello("a:1", "b:2")
     assert [source_in_hello(data[:size]) for size in (0, 7, 8, len(data) - 1)] == [None] * 4
     assert source_in_hello(data + b"more") == "a:1"
@@ -269,8 +269,8 @@ WAYS = (Direction.TO_PEERS, Direction.FROM_PEERS, Direction.TO_KAFKA, Direction.
 
 
 @pytest.mark.parametrize("cut", [*WAYS, Direction.PEERS, Direction.KAFKA, Direction.ALL], ids=str)
-def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Direction) -> None:
-    # Given two nodes, each with its way to Kafka, and a connection on each way of the first
+def test_a_network_cut_affects_only_the_named_directions(cut: Direction) -> None:
+    # Given two nodes with their own Kafka proxies, and connections from the first to its peer and to Kafka
     listening = free_addresses(4)
     dialled = [address.replace("127.0.0.1", PROXY_HOST) for address in listening]
     a, b, kafka_a, kafka_b = dialled
@@ -291,12 +291,12 @@ def test_a_network_is_cut_on_the_ways_that_were_named_and_on_no_other(cut: Direc
             Direction.FROM_KAFKA: (far_kafka, kafka),
         }
 
-        # When some ways of it are cut
+        # When some directions are cut
         network.disrupt(["a"], cut, Rule(cut=True))
         for sender, _ in ends.values():
             sender.sendall(b"word")
 
-        # Then nothing comes there, until they are healed
+        # Then nothing arrives in those directions until they are healed
         for way in WAYS:
             (expect_silence if way in cut else expect_word)(ends[way][1])
         network.heal()

@@ -1,4 +1,4 @@
-"""What the witness confirmed is in its log, whoever dies; what it did not confirm is there at most once."""
+"""The witness's log holds every line that it confirmed, despite kills, and any unconfirmed line at most once."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_confirmed_lines_outlive_the_witness_and_a_torn_one_is_dropped(witness: 
     assert read_log(tmp_path / "none") == []
 
 
-def test_a_line_of_a_caller_that_hangs_up_at_once_is_kept(witness: WitnessProcess) -> None:
+def test_a_line_is_kept_when_its_caller_disconnects_immediately(witness: WitnessProcess) -> None:
     host, port = witness.address.split(":")
     with socket.create_connection((host, int(port))) as hasty:
         hasty.sendall(b"said and gone\n")
@@ -86,7 +86,7 @@ def test_a_line_too_long_is_refused_on_both_sides(witness: WitnessProcess) -> No
     assert read_log(witness.log) == ["still here"]
 
 
-def test_one_caller_too_many_is_turned_away_and_the_others_are_served(witness: WitnessProcess) -> None:
+def test_a_caller_over_the_connection_limit_is_rejected(witness: WitnessProcess) -> None:
     host, port = witness.address.split(":")
     callers = [socket.create_connection((host, int(port)), 10.0) for _ in range(CALLERS_MAX)]
     try:
@@ -102,7 +102,7 @@ def test_one_caller_too_many_is_turned_away_and_the_others_are_served(witness: W
             each.close()
 
 
-def test_a_silent_witness_is_noticed_in_time(tmp_path: Path) -> None:
+def test_an_unresponsive_witness_causes_a_timeout(tmp_path: Path) -> None:
     [nobody] = free_addresses(1)
     with Witness(nobody, timeout_s=0.5) as caller, pytest.raises(WitnessSilent):
         caller.tell("x")
@@ -113,7 +113,7 @@ def test_a_silent_witness_is_noticed_in_time(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == []
 
 
-def test_the_witness_says_how_many_lines_it_has_of_a_word(witness: WitnessProcess) -> None:
+def test_witness_counts_lines_by_their_first_word(witness: WitnessProcess) -> None:
     with Witness(witness.address) as caller:
         for line in ("7 1", "7 2", "70 1"):
             caller.tell(line)
@@ -125,7 +125,7 @@ def test_the_witness_says_how_many_lines_it_has_of_a_word(witness: WitnessProces
     assert read_log(witness.log) == ["7 1", "7 2", "70 1"]
 
 
-def test_half_a_line_is_none(witness: WitnessProcess) -> None:
+def test_a_partial_line_is_not_counted(witness: WitnessProcess) -> None:
     seen: list[int] = []
     with Witness(witness.address) as caller, Witness(witness.address) as other:
         caller.tell("9 1", midway=lambda: seen.append(other.count("9")))
