@@ -1,6 +1,7 @@
-"""An operator's walk: certificates, three guarded nodes, an application on another host, one restart after another with work in hand.
+"""An end-to-end operations scenario: a rolling restart of three secured nodes while another host submits tasks.
 
-`test_operators_walk.py` runs this file in a network namespace, as these nodes listen on all addresses that there are."""
+`test_operators_walk.py` runs this file in a network namespace, because these nodes listen on all interfaces.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +55,7 @@ def until(is_so: Callable[[], object], what: str, within_s: float = WITHIN_S) ->
 
 @pytest.fixture
 def other_host() -> tuple[str, str]:
-    """The network namespace of the application, and the address of this one as it is seen there."""
+    """Return the application's network namespace, and this host's address as seen from there."""
     return os.environ["WALK_APPLICATION"], os.environ["WALK_HOST"]
 
 
@@ -72,7 +73,7 @@ class Served:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def readiness(self) -> str:
-        """ "ok", why not, or "" where nobody answers."""
+        """Return the body of /readyz ("ok" or a reason), or "" if the node does not respond."""
         try:
             with urllib.request.urlopen(f"http://{self.probes}/readyz", timeout=5) as answer:
                 return str(answer.read().decode().strip())

@@ -1,4 +1,4 @@
-"""A long handler that leaves the process that runs it, and how often it ended; and a brief one."""
+"""A long handler that records its process ID and each completion, and a short handler."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes with different handlers in one cluster: a task finds the node that has its handler, and waits when there is none."""
+"""In a cluster whose nodes have different handlers, a task runs on a node that has its handler, or waits for one."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def note(path, what):
 @handler(guarantee="{guarantee}", retry=None)
 def {name}(path, number, context): note(path, "{name} %d %d" % (number, context.attempt))
 """
-VERSIONS = {  # of one handler, in the middle of a deploy
+VERSIONS = {  # two versions of one handler, as during a deployment
     "rare": """
 @handler
 def greets(path, number): note(path, "greets %d" % number)
@@ -42,7 +42,7 @@ WITHIN_S = 40.0
 
 
 class Mixed:
-    """Two nodes: one has `rare` and, as a plugin, `once`; the other has `common`. Of `greets` each has a version of its own."""
+    """Two nodes: one has `rare` and the plugin `once`, and the other has `common`. Each has its own `greets`."""
 
     def __init__(self, folder: Path, kafka: str, prefix: str, ended: contextlib.ExitStack) -> None:
         self.effects = folder / "effects"
@@ -100,13 +100,13 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
         def state_of(source: str) -> str:
             return {one.name: one.state for view in operator.handlers() for one in view.sources}[source]
 
-        # Given nodes that have told one another what they have
+        # Given nodes that have exchanged their handler lists
         for name in ("rare", "once", "common"):
             until(lambda name=name: accepts(name), f"{name} is known everywhere", WITHIN_S)  # type: ignore[misc]
         with pytest.raises(Refused, match=r"no node has a handler 'none'; there are: common, greets, once, rare"):
             client.submit("none")
 
-        # When tasks of all are submitted through a node that has one of them
+        # When tasks for all handlers are submitted through a node that has only one of them
         keys = [
             client.submit(name, str(mixed.effects), number).key
             for number in range(1, 31)
@@ -121,7 +121,7 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
         key = client.submit("once", str(mixed.effects), 31).key
         operator.pause("source:plugins/once")
         late = []
-        with contextlib.suppress(Refused):  # until the news of it have come here
+        with contextlib.suppress(Refused):  # until this node learns that the source is disabled
             for number in range(32, 500):
                 late.append(client.submit("once", str(mixed.effects), number).key)
         until(lambda: state_of("plugins/once") == "disabled", "it is told to be disabled", WITHIN_S)
@@ -132,12 +132,12 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
         assert {what.rpartition(" ")[0] for what in mixed.told()} == {what.rpartition(" ")[0] for what in expected}
         assert set(mixed.told().values()) == {1}
 
-        # And the reload of a source is told by the node that has it
+        # And a reload is reported by the node that has the source
         (view,) = operator.reload_handlers("plugins/once")
         assert view.node == "n0"
 
 
-def test_in_a_deploy_each_call_finds_the_node_whose_version_takes_it(mixed: Mixed) -> None:
+def test_during_a_deploy_a_task_runs_on_the_node_whose_handler_signature_fits(mixed: Mixed) -> None:
     with Client(mixed.apis[0]) as client:
 
         def accepts(**words: str) -> bool:

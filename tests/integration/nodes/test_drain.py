@@ -1,4 +1,4 @@
-"""An operator drains the leader while it runs a task: real nodes, a real broker, effects that are counted."""
+"""Tests draining the leader of a real cluster while it is running tasks."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def client(cluster: LocalCluster) -> Iterator[Client]:
 
 
 def member(api: str, *words: str) -> Any:
-    """What `quorate member` prints with --json."""
+    """Run `quorate member`, and return its JSON output."""
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "member", *words, "--api", api, "--json"]
     path = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
     ended = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False, env=path)
@@ -50,7 +50,7 @@ def member(api: str, *words: str) -> Any:
     return json.loads(ended.stdout)
 
 
-def test_a_drained_leader_ends_what_it_runs_and_takes_nothing_until_that_is_undone(
+def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
     effects, gate = tmp_path / "effects", tmp_path / "gate"
@@ -75,7 +75,7 @@ def test_a_drained_leader_ends_what_it_runs_and_takes_nothing_until_that_is_undo
     api = ",".join(one.api for one in client.nodes())
     # When
     told = member(api, "drain", leader.peer, "--timeout", "3")
-    # Then: it leads no more, reads nothing, and goes on with what it runs
+    # Then it gives up leadership, takes no new tasks, and continues its running ones
     assert told == {"node": leader.peer, "drained": True, "drain": "under way"}
     members = {one["node"]: one for one in member(api, "list")}
     assert members[leader.peer]["drained"]

@@ -26,7 +26,7 @@ time.sleep(30)
 """
 
 
-def test_it_reaps_what_others_leave_and_passes_signals_and_the_exit_code_on() -> None:
+def test_pid_1_reaps_orphans_and_forwards_signals_and_the_exit_code() -> None:
     inside = ["unshare", "-rpf", "--kill-child"]
     if shutil.which("unshare") is None or subprocess.run([*inside, "true"], check=False).returncode:
         pytest.skip("no process namespace (unshare -rpf)")

@@ -1,4 +1,4 @@
-"""What three idle nodes use of Kafka and of the machine."""
+"""Bounds the Kafka partitions, connections and threads that three idle nodes use."""
 
 from __future__ import annotations
 

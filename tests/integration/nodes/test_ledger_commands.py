@@ -1,4 +1,4 @@
-"""`quorate ledger`: a cluster goes on from a copy that is older than its last work."""
+"""Tests `quorate ledger`, mainly restoring a cluster from a backup that is older than its latest tasks."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def ledger(*words: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_from_an_older_copy_nothing_is_lost_and_no_effect_doubled(
+def test_restoring_an_old_backup_loses_no_task_and_duplicates_no_effect(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
-    # Given a copy, and work after it
+    # Given a backup, and tasks submitted after it
     cluster = LocalCluster(tmp_path / "cluster", 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
     effects, copy = tmp_path / "effects", tmp_path / "copy"
     effects.mkdir()
@@ -68,7 +68,7 @@ def test_from_an_older_copy_nothing_is_lost_and_no_effect_doubled(
         cluster.down()
 
 
-def test_after_a_restore_no_ordered_task_waits_for_one_that_finished_without_a_trace(
+def test_after_a_restore_an_ordered_task_does_not_wait_for_a_finished_predecessor(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     handlers, without_history = ["tests.integration.dispatch.ordered_handlers"], {"QUORATE_HISTORY_MB": "0"}
@@ -97,7 +97,7 @@ def test_after_a_restore_no_ordered_task_waits_for_one_that_finished_without_a_t
         cluster.down()
 
 
-def test_what_is_no_ledger_is_said(tmp_path: Path) -> None:
+def test_ledger_show_refuses_a_path_without_a_ledger(tmp_path: Path) -> None:
     ended = ledger("show", tmp_path)
     assert (ended.returncode, ended.stderr.count("\n")) == (2, 1)
     assert str(tmp_path) in ended.stderr

@@ -1,4 +1,4 @@
-"""Nodes with certificates: they join by command, get votes and lose them, and those that are left go on."""
+"""Tests adding, promoting and removing members with `quorate member`, on real nodes with TLS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WITHIN_S = 60.0
 
 
 def quorate(*words: str) -> Any:
-    """What the command prints with --json."""
+    """Run `quorate`, and return its JSON output."""
     ended = subprocess.run(
         [sys.executable, "-m", "quorate.cluster.cli.main", *words, "--json"],
         capture_output=True,
@@ -97,7 +97,7 @@ def nodes(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[Nodes]:
         process.wait()
 
 
-def test_a_node_joins_by_one_command_and_a_founder_leaves_by_another(nodes: Nodes) -> None:
+def test_member_add_and_member_remove_change_the_group(nodes: Nodes) -> None:
     # Given
     first, second, third = (free_addresses(1)[0] for _ in range(3))
     tls = str(nodes.folder / "tls")
@@ -110,7 +110,7 @@ def test_a_node_joins_by_one_command_and_a_founder_leaves_by_another(nodes: Node
     nodes.await_ready(first, second)
     api = f"{nodes.apis[first]},{nodes.apis[second]}"
     (follower,) = (one["node"] for one in quorate("member", "list", "--api", api) if not one["is_leader"])
-    # When: it is told of one member, which does not lead
+    # When a new node knows only one member, which is a follower
     nodes.start(third, "--join", "--peers", follower)
     assert quorate("member", "add", third, "--api", api)["group"] == sorted([first, second, third])
     # Then
@@ -135,7 +135,7 @@ def test_a_node_joins_by_one_command_and_a_founder_leaves_by_another(nodes: Node
     assert [member["node"] for member in quorate("member", "list", "--api", nodes.apis[second])] == left
 
 
-def test_nodes_without_a_vote_get_one_and_one_takes_that_of_a_lost_member(nodes: Nodes) -> None:
+def test_non_voting_nodes_are_promoted_and_can_replace_a_lost_voter(nodes: Nodes) -> None:
     # Given: one member, and three nodes that work without a vote
     first, second, third, fourth = (free_addresses(1)[0] for _ in range(4))
     tls = str(nodes.folder / "tls")

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.integration
 BEFORE_ANY_CLOCK_S = 5.0  # the ledger closes a silent session after 11 s
 
 
-def test_claims_of_a_killed_node_are_taken_over_before_any_clock_could_say_that_it_is_dead(
+def test_claims_of_a_killed_node_are_taken_over_before_its_lease_expires(
     kafka: str, tmp_path: Path, topic_prefix: str
 ) -> None:
     def takeover_s() -> float:
@@ -30,9 +30,7 @@ def test_claims_of_a_killed_node_are_taken_over_before_any_clock_could_say_that_
     assert_fast_once(takeover_s, below_s=BEFORE_ANY_CLOCK_S, tries=3)
 
 
-def test_nobody_can_say_of_a_living_node_that_its_session_is_over(
-    kafka: str, tmp_path: Path, topic_prefix: str
-) -> None:
+def test_the_session_of_a_live_node_cannot_be_reported_as_ended(kafka: str, tmp_path: Path, topic_prefix: str) -> None:
     cluster = LocalCluster(tmp_path / "cluster", 3, kafka=kafka, prefix=topic_prefix)
     try:
         addresses = ",".join(str(node["api"]) for node in cluster.up()["nodes"])
@@ -46,7 +44,7 @@ def test_nobody_can_say_of_a_living_node_that_its_session_is_over(
             ):
                 with pytest.raises(Refused, match=why):
                     client.session_ended(node, session)
-            client.session_ended(one.peer, 1_000_000)  # none that is open: nothing to close
+            client.session_ended(one.peer, 1_000_000)  # no such session is open, so nothing happens
             assert {view.session for view in client.nodes()} >= {one.session, other.session}
     finally:
         cluster.down()

@@ -1,4 +1,4 @@
-"""A node does not go on without a thread that it needs, and does not stay because of one that it does not need."""
+"""A node exits when one of its threads dies, and a stuck thread cannot prevent it from exiting."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ThreadPoolExecutor().submit(time.sleep, 300)
 _leave_soon(7)
 """
 
-# As without memory: a call is stuck, a thread dies, and no other one can be started.
+# Simulates running out of memory: a call is stuck, a thread dies, and no new thread can be started.
 WITHOUT_THREADS = """
 import sys, threading, time
 from concurrent.futures import ThreadPoolExecutor
@@ -47,7 +47,7 @@ with _surely_ended(within_s=1):
 """
 
 
-def test_the_end_of_a_thread_of_a_library_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_exception_in_a_library_thread_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threading, "excepthook", threading.excepthook)
     broken: list[BaseException] = []
     hear_of_broken_threads(broken.append)
@@ -62,14 +62,14 @@ def test_the_end_of_a_thread_of_a_library_is_heard(monkeypatch: pytest.MonkeyPat
     assert [str(error) for error in broken] == ["no room"]
 
 
-def test_a_node_that_has_closed_all_leaves_though_a_call_is_stuck() -> None:
+def test_a_stopped_node_exits_despite_a_stuck_thread() -> None:
     began = time.monotonic()
     ended = subprocess.run([sys.executable, "-c", STUCK], timeout=100, check=False)
     assert ended.returncode == 7
     assert time.monotonic() - began >= LEAVES_S
 
 
-def test_a_node_ends_though_it_has_no_memory_to_stop_in_order(kafka, topic_prefix, tmp_path):
+def test_a_node_exits_when_it_lacks_the_memory_for_a_graceful_shutdown(kafka, topic_prefix, tmp_path):
     command = [sys.executable, "-c", WITHOUT_THREADS, "node", *words(tmp_path, kafka=kafka, prefix=topic_prefix)]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, text=True, **pipes) as node:
@@ -82,6 +82,6 @@ def test_a_node_ends_though_it_has_no_memory_to_stop_in_order(kafka, topic_prefi
             node.kill()
 
 
-def test_the_kernel_ends_a_node_whose_stop_hangs():
+def test_sigalrm_kills_a_node_whose_shutdown_hangs():
     ended = subprocess.run([sys.executable, "-c", NEVER_STOPS], timeout=100, check=False)
     assert ended.returncode == -signal.SIGALRM

@@ -71,10 +71,10 @@ def test_each_failure_of_a_burst_is_logged_or_counted(node: Node, caplog: pytest
     until(lambda: reported() == count, "all failures are reported", WITHIN_S)
 
 
-def test_a_tenants_share_is_requested_with_pauses_until_the_ledger_has_room(
+def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
     node: Node, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    # Given a ledger that takes no more totals
+    # Given a ledger that has reached its maximum number of cluster-wide limits
     caplog.set_level(logging.DEBUG, "quorate.cluster.node.limits.held_shares")
     keys = node._core.keys
     keys.share([ShareRow(f"other {number}", 1, 1, 1) for number in range(NAMES_MAX)], timeout_s=WITHIN_S)

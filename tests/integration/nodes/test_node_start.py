@@ -1,4 +1,4 @@
-"""`quorate node` with something missing: one sentence on stderr, in seconds, and a code. And where modules are looked for."""
+"""Tests starting `quorate node`: short error messages and exit codes, waiting for Kafka, and finding modules."""
 
 import select
 import socket
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.integration
 # As installed: `python -m` would put the working directory on the path by itself.
 QUORATE = Path(sys.executable).with_name("quorate")
 
-# What Kafka's client does now and then when a signal's exception meets it in its C code.
+# Simulates the Kafka client, which sometimes replaces a signal handler's exception with its own error.
 DEAF = """
 import os, signal
 from confluent_kafka import admin
@@ -59,9 +59,7 @@ def node(folder: Path, **changes: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_a_broker_that_is_not_up_yet_is_waited_for_in_one_sentence_until_somebody_stops_the_node(
-    tmp_path: Path,
-) -> None:
+def test_a_node_waits_for_the_broker_until_it_is_stopped(tmp_path: Path) -> None:
     with subprocess.Popen(
         [QUORATE, "node", *words(tmp_path)], cwd=tmp_path, stderr=subprocess.PIPE, text=True
     ) as started:
@@ -73,7 +71,7 @@ def test_a_broker_that_is_not_up_yet_is_waited_for_in_one_sentence_until_somebod
 
 
 class OneAnswerFirst(socketserver.ThreadingTCPServer):
-    """Stands before a broker: lets one connection through, and then none until it is `healed`."""
+    """A proxy in front of a broker. It accepts the first connection, and then none until `healed` is set."""
 
     def __init__(self, broker: str) -> None:
         host, port = broker.rsplit(":", 1)
@@ -118,14 +116,14 @@ def test_a_broker_that_answers_and_goes_away_again_is_waited_for(tmp_path: Path,
         broker.shutdown()
 
 
-def test_a_signal_that_a_library_answers_with_an_error_of_its_own_stops_the_start(tmp_path: Path) -> None:
+def test_a_signal_stops_startup_even_if_a_library_masks_its_exception(tmp_path: Path) -> None:
     ended = subprocess.run(
         [sys.executable, "-c", DEAF, "node", *words(tmp_path)], capture_output=True, text=True, timeout=60, check=False
     )
     assert (ended.returncode, "did not start" in ended.stderr) == (0, False), ended.stderr
 
 
-def test_a_local_cluster_needs_its_broker_at_once(tmp_path: Path) -> None:
+def test_up_fails_if_its_broker_is_unreachable(tmp_path: Path) -> None:
     command = [QUORATE, "up", "--dir", str(tmp_path / "here"), "--kafka", "127.0.0.1:1"]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode != 0
@@ -170,13 +168,13 @@ def test_certificates_that_are_missing_are_named(tmp_path: Path) -> None:
     assert "quorate certs" in ended.stderr.splitlines()[-1]
 
 
-def test_an_address_beyond_this_machine_wants_certificates(tmp_path: Path) -> None:
+def test_a_non_loopback_address_requires_certificates(tmp_path: Path) -> None:
     ended = node(tmp_path, listen="192.0.2.1:7000")
     assert ended.returncode == 2, ended.stderr
     assert "quorate certs" in ended.stderr.splitlines()[-1]
 
 
-def test_a_worker_finds_the_modules_where_it_is_started(tmp_path: Path) -> None:
+def test_a_worker_imports_modules_from_its_working_directory(tmp_path: Path) -> None:
     (tmp_path / "billing.py").write_text("from quorate.executor import handler\n@handler\ndef bill(): pass\n")
     words = ["worker", "--node", "127.0.0.1:1", "--handlers", "billing"]
     with subprocess.Popen([QUORATE, *words], cwd=tmp_path, stdout=subprocess.PIPE, text=True) as worker:
@@ -186,7 +184,7 @@ def test_a_worker_finds_the_modules_where_it_is_started(tmp_path: Path) -> None:
     assert said == "worker for 127.0.0.1:1 is ready\n"
 
 
-def test_a_node_has_addresses_of_ipv6(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
+def test_a_node_serves_on_ipv6_addresses(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
     own, api, web = (f"[::1]:{address.rpartition(':')[2]}" for address in free_addresses(3))
     (tmp_path / "sums.py").write_text("from quorate import handler\n@handler\ndef add(a, b): return a + b\n")
     changes = {"kafka": kafka, "listen": own, "api": api, "probes": web, "prefix": topic_prefix, "handlers": "sums"}

@@ -1,4 +1,4 @@
-"""The walk of `operators_walk.py`, in network namespaces of its own: one for the broker and the nodes, one for the application."""
+"""Runs `operators_walk.py` with two network namespaces: one for the broker and nodes, one for the application."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 
-HOST, APPLICATION = "10.77.0.1", "10.77.0.2"  # nobody else sees them
+HOST, APPLICATION = "10.77.0.1", "10.77.0.2"  # visible only inside the namespaces
 WALK = Path(__file__).with_name("operators_walk.py")
 
 
@@ -40,7 +40,7 @@ def namespaces() -> Iterator[tuple[str, str]]:
             subprocess.run(["ip", "netns", "delete", name], check=False)
 
 
-def test_an_operators_walk(namespaces: tuple[str, str]) -> None:
+def test_rolling_restart_scenario_passes_in_network_namespaces(namespaces: tuple[str, str]) -> None:
     nodes, application = namespaces
     told = {**os.environ, "WALK_APPLICATION": application, "WALK_HOST": HOST}
     command = ["ip", "netns", "exec", nodes, sys.executable, "-m", "pytest", "-q", "-p", "no:xdist", str(WALK)]

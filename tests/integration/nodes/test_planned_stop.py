@@ -1,4 +1,4 @@
-"""A node is told to end while a long task runs on it: it takes nothing new, and the task runs once."""
+"""During a graceful shutdown, a node takes no new tasks and lets its running tasks finish within the grace period."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def until(is_so: Callable[[], object], what: str, within_s: float = WITHIN_S) ->
         time.sleep(0.05)
 
 
-def test_others_go_on_with_its_partitions_while_the_long_task_ends(
+def test_other_nodes_take_over_the_partitions_while_a_long_task_finishes(
     kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Given
@@ -67,7 +67,7 @@ def test_others_go_on_with_its_partitions_while_the_long_task_ends(
         cluster.down()
 
 
-def test_a_stop_is_told_by_the_probes_and_what_outlives_the_grace_by_the_log(
+def test_shutdown_fails_readiness_and_logs_tasks_that_exceed_the_grace_period(
     kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (port,) = free_ports(1)
@@ -102,7 +102,7 @@ def test_a_stop_is_told_by_the_probes_and_what_outlives_the_grace_by_the_log(
         cluster.down()
 
 
-def test_a_node_whose_peer_was_stopped_tells_why_it_is_not_ready(kafka, topic_prefix, tmp_path):
+def test_a_node_that_lost_its_quorum_reports_why_it_is_not_ready(kafka, topic_prefix, tmp_path):
     cluster = LocalCluster(tmp_path / "cluster", 2, kafka=kafka, prefix=topic_prefix)
     staying, leaving = cluster.up()["nodes"]
     try:

@@ -1,4 +1,4 @@
-"""`quorate member roll` under load: all nodes live anew, no submit fails, no task runs twice."""
+"""`quorate member roll` restarts every node under load, without a failed submit or a repeated task."""
 
 from __future__ import annotations
 
@@ -22,14 +22,16 @@ def roll(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
 
-def test_under_load(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
+def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(
+    kafka: str, topic_prefix: str, tmp_path: Path
+) -> None:
     cluster = LocalCluster(
         tmp_path / "here", 3, ("tests.integration.failed_tasks.settled_handlers",), kafka=kafka, prefix=topic_prefix
     )
     effects = tmp_path / "effects"
     effects.mkdir()
     apis = ",".join(node["api"] for node in cluster.up()["nodes"])
-    cluster.leave()  # its nodes are to be others' children
+    cluster.leave()  # other processes will restart the nodes and become their parents
     is_over = threading.Event()
     try:
         with Client(apis, timeout_s=WITHIN_S) as client:
