@@ -1,1 +1,1 @@
-"""Its fixtures of scope "package" end with its last test."""
+"""Tests of the outbox. This is a package so that package-scoped fixtures end after its last test."""

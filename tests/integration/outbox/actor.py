@@ -1,7 +1,7 @@
-"""An application or a relay in a process of its own, which a test kills at a named point.
+"""Runs an application or a relay in its own process, which a test can kill at named points.
 
-`python actor.py order URL API NUMBER` stops before and after its commit. `python actor.py relay URL API` stops at each step of a round that
-changes something: its connection says which statement or commit comes next. At a point it says ["at", point] and waits for ["go"].
+`python actor.py order URL API NUMBER` pauses before and after its commit. `python actor.py relay URL API` pauses at
+each statement or commit that changes a row. At each point it prints ["at", point] and waits for ["go"].
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def stop(point: str) -> None:
 
 
 class Stops:
-    """Of a connection: before a statement that changes a row, and before and after the commit of it."""
+    """A connection mixin that pauses before a statement that changes a row, and before and after its commit."""
 
     step = ""
 

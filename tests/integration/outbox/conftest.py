@@ -1,4 +1,4 @@
-"""One node with its broker, a client, and shops in both databases."""
+"""Fixtures for the outbox tests: a node, a client, and a shop database in SQLite or PostgreSQL."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 
 @pytest.fixture(scope="package")
 def api(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[str]:
-    """The address of the node."""
+    """Start a node, and yield its API address."""
     prefix = f"t{uuid.uuid4().hex[:12]}"
     cluster = LocalCluster(tmp_path_factory.mktemp("outbox") / "cluster", 1, HANDLERS, kafka=kafka, prefix=prefix)
     try:

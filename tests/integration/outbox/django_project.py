@@ -1,4 +1,7 @@
-"""A Django project in one file, as its settings are one for a process: `python django_project.py ENGINE NAME HOST URL API` makes orders."""
+"""A one-file Django project that places orders: `python django_project.py ENGINE NAME HOST URL API`.
+
+It runs in its own process because Django's settings are global.
+"""
 
 from __future__ import annotations
 

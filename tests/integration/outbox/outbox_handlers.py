@@ -1,4 +1,4 @@
-"""What the tests of the outbox run: a task that looks for its order, and writes beside it who came."""
+"""Handlers for the outbox tests. `ship` records its key and whether its order was visible."""
 
 from __future__ import annotations
 
@@ -18,4 +18,4 @@ def ship(url: str, order: int, context: Context) -> None:
 
 @handler
 def tick() -> None:
-    """So that a test knows that a task submitted now has run."""
+    """Do nothing. Tests wait for this task to know that earlier submits have had time to run."""

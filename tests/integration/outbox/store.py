@@ -1,4 +1,4 @@
-"""A shop's database, in SQLite or PostgreSQL, with an outbox; and what its tasks made of it."""
+"""A shop's database with an outbox, in SQLite or PostgreSQL, and queries for what its tasks have done."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Store:
         self.connect = connector(url)
 
     def begin(self, outbox: Outbox) -> None:
-        """Empty tables."""
+        """Create empty tables."""
         with closing(self.connect()) as connection:
             for table in TABLES:
                 connection.execute(f"DROP TABLE IF EXISTS {table}")
@@ -38,7 +38,7 @@ class Store:
             connection.commit()
 
     def order(self, connection: Any, outbox: Outbox, number: int) -> int | None:
-        """A row and its task, in one open transaction."""
+        """Insert an order and submit its task, without committing."""
         connection.execute(f"INSERT INTO orders VALUES ({number})")
         return outbox.submit(connection, "ship", self.url, number)
 
@@ -55,18 +55,18 @@ class Store:
         return int(self.ask("SELECT count(*) FROM quorate_outbox")[0][0])
 
     def waiting(self) -> dict[int, int | None]:
-        """order -> the key that its row in the outbox has."""
+        """Return the task key of each outbox row, by order number."""
         rows = self.ask("SELECT arguments, task_key FROM quorate_outbox")
         return {decode_arguments(arguments)[0][1]: key for arguments, key in rows}
 
     def shipped(self) -> dict[int, set[int]]:
-        """order -> the keys of the tasks that shipped it. No task comes before its order can be read."""
+        """Return the keys of the tasks that shipped each order, and check that each task saw its order."""
         rows = self.ask("SELECT id, task_key, found FROM shipped")
         assert [row for row in rows if row[2] != 1] == []
         return {number: {key for one, key, _ in rows if one == number} for number, _, _ in rows}
 
     def await_shipped(self, orders: Sequence[int]) -> dict[int, set[int]]:
-        """Each by one task, and no others."""
+        """Wait until exactly these orders are shipped, and check that each was shipped by one task."""
         until(lambda: set(orders) <= self.shipped().keys() and not self.left(), f"{orders} are shipped")
         found = self.shipped()
         assert sorted(found) == sorted(orders)

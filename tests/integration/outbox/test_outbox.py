@@ -1,4 +1,4 @@
-"""A task is part of the transaction that it is submitted in: never before the commit, never without it, and not lost after it."""
+"""An outbox task belongs to its transaction: it runs only after the commit, and is never lost after it."""
 
 from __future__ import annotations
 
@@ -37,9 +37,7 @@ def nobody() -> Iterator[Client]:
             yield client
 
 
-def test_a_task_runs_after_the_commit_and_finds_the_row_it_is_about(
-    store: Store, outbox: Outbox, client: Client
-) -> None:
+def test_a_task_runs_after_the_commit_and_sees_its_row(store: Store, outbox: Outbox, client: Client) -> None:
     keys = {}
     with outbox.relay(store.connect), closing(store.connect()) as connection:
         for number in range(10):
@@ -49,7 +47,7 @@ def test_a_task_runs_after_the_commit_and_finds_the_row_it_is_about(
         assert store.await_shipped(range(10)) == {number: {key} for number, key in keys.items()}
 
 
-def test_a_rollback_takes_the_task_back(store: Store, outbox: Outbox) -> None:
+def test_a_rollback_discards_the_task(store: Store, outbox: Outbox) -> None:
     with outbox.relay(store.connect), closing(store.connect()) as connection:
         store.order(connection, outbox, 1)
         connection.rollback()
@@ -58,7 +56,7 @@ def test_a_rollback_takes_the_task_back(store: Store, outbox: Outbox) -> None:
         store.await_shipped([2])
 
 
-def test_what_is_committed_while_no_node_answers_is_submitted_later_under_one_key(
+def test_tasks_committed_during_a_cluster_outage_are_submitted_later_with_one_key_each(
     store: Store, outbox: Outbox, nobody: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
     alone = Outbox(nobody)
@@ -77,7 +75,7 @@ def test_what_is_committed_while_no_node_answers_is_submitted_later_under_one_ke
     ]
 
 
-def test_a_refused_task_is_kept_with_the_reason_and_stands_in_nobodys_way(store: Store, outbox: Outbox) -> None:
+def test_a_refused_task_is_kept_with_its_reason_and_blocks_no_other(store: Store, outbox: Outbox) -> None:
     with outbox.relay(store.connect), closing(store.connect()) as connection:
         outbox.submit(connection, "tick", unique="x" * 2000)
         outbox.submit(connection, "tikc")
@@ -112,7 +110,7 @@ def test_times_count_from_the_submit_and_not_from_the_relay(store: Store, outbox
     assert states == [TaskState.EXPIRED, TaskState.DONE, TaskState.DELAYED, TaskState.DONE]
 
 
-def test_a_relay_outlives_its_database(store: Store, outbox: Outbox, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_relay_recovers_from_a_database_error(store: Store, outbox: Outbox, caplog: pytest.LogCaptureFixture) -> None:
     with closing(store.connect()) as connection:
         connection.execute("ALTER TABLE quorate_outbox RENAME TO away")
         connection.commit()
@@ -125,7 +123,7 @@ def test_a_relay_outlives_its_database(store: Store, outbox: Outbox, caplog: pyt
     assert caplog.text.count("tasks are waiting for the database") == 1
 
 
-def test_the_command_relays_until_it_is_told_to_end(store: Store, outbox: Outbox, api: str) -> None:
+def test_outbox_run_relays_until_sigterm(store: Store, outbox: Outbox, api: str) -> None:
     with closing(store.connect()) as connection:
         store.order(connection, outbox, 1)
         connection.commit()
@@ -142,7 +140,7 @@ def engine_url(store: Store) -> str:
     return store.url.replace("postgresql:", "postgresql+psycopg:")
 
 
-def test_sqlalchemy(store: Store, outbox: Outbox) -> None:
+def test_outbox_works_with_sqlalchemy_sessions_and_connections(store: Store, outbox: Outbox) -> None:
     engine = sqlalchemy.create_engine(engine_url(store))
     order = sqlalchemy.text("INSERT INTO orders VALUES (:id)")
     with outbox.relay(engine.connect):
@@ -171,7 +169,7 @@ async def through_an_async_session(store: Store, outbox: Outbox) -> None:
     await engine.dispose()
 
 
-def test_an_asynchronous_session_of_sqlalchemy(store: Store, outbox: Outbox) -> None:
+def test_outbox_works_with_an_async_sqlalchemy_session(store: Store, outbox: Outbox) -> None:
     asyncio.run(through_an_async_session(store, outbox))
     with outbox.relay(store.connect):
         store.await_shipped([1])
@@ -228,7 +226,7 @@ def test_a_url_for_asyncpg_or_prisma_connects(store: Store) -> None:
         assert connection.execute("SELECT count(*) FROM quorate_outbox").fetchone() == (0,)
 
 
-def test_what_can_only_be_a_mistake_is_refused_in_words(store: Store, outbox: Outbox) -> None:
+def test_invalid_outbox_calls_are_refused_with_a_reason(store: Store, outbox: Outbox) -> None:
     with closing(store.connect()) as connection:
         with pytest.raises(Refused, match="'hgih': use one of"):
             outbox.options(priority="hgih").submit(connection, "tick")

@@ -1,4 +1,4 @@
-"""The outbox in Django: `"quorate.outbox"` is an app, `transaction.atomic` decides, and the example does what its page says."""
+"""Tests the outbox as a Django app with `transaction.atomic`, and runs the Django example."""
 
 from __future__ import annotations
 

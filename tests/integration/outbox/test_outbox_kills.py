@@ -1,4 +1,4 @@
-"""The application or the relay is killed at every step: what was committed runs, each by one task, and nothing else does."""
+"""Kills the application or the relay at every step. Each committed order gets exactly one task, and others get none."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def kill_at(process: LineProcess, point: str) -> None:
 
 
 @pytest.mark.parametrize(("point", "orders"), [("order written", [2]), ("order committed", [1, 2])])
-def test_an_application_is_killed(
+def test_a_killed_application_ships_only_committed_orders(
     store: Store, outbox: Outbox, start: Start, api: str, point: str, orders: list[int]
 ) -> None:
     kill_at(start("order", api, 1), point)
@@ -51,7 +51,9 @@ def test_an_application_is_killed(
     "point",
     ["key not written", "key written", "key committed", "delete not written", "delete written", "delete committed"],
 )
-def test_a_relay_is_killed(store: Store, outbox: Outbox, start: Start, api: str, point: str) -> None:
+def test_a_killed_relay_submits_each_row_under_one_key(
+    store: Store, outbox: Outbox, start: Start, api: str, point: str
+) -> None:
     # Given: an order that got its key in its transaction, and one that did not
     with closing(store.connect()) as connection:
         first = store.order(connection, outbox, 1)
@@ -60,7 +62,7 @@ def test_a_relay_is_killed(store: Store, outbox: Outbox, start: Start, api: str,
         connection.commit()
     # When
     kill_at(start("relay", api), point)
-    # Then: what may have been submitted has its key in the table, and is submitted under no other
+    # Then any row that may have been submitted has its key stored, and is submitted under no other key
     waiting = store.waiting()
     assert None not in waiting.values() or point in ("key not written", "key written")
     with outbox.relay(store.connect):
