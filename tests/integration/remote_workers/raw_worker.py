@@ -1,4 +1,4 @@
-"""A remote worker that says exactly what a test tells it to say."""
+"""A scripted remote worker that sends exactly the messages that a test specifies."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WAIT_S = 20.0
 
 
 class RawWorker:
-    """One stream. `tasks`: every run that came, in order; `words`: kinds of all words. `error`: how the stream ended."""
+    """One gRPC stream. `tasks` holds the runs received, `words` the message types, and `error` the stream's error."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class RawWorker:
         self._said.put(pb.FromWorker(**word))  # type: ignore[arg-type]
 
     def end(self, *numbers: int, serial: int | None = None, **fields: Any) -> None:
-        """Says that these have ended, by default well."""
+        """Report that these tasks have ended, by default successfully."""
         self._serial = self._serial + 1 if serial is None else serial
         ends = [pb.TaskEnd(number=number, **fields) for number in numbers]
         self.say(ended=pb.TasksEnded(serial=self._serial, tasks=ends))
@@ -81,7 +81,7 @@ class RawWorker:
             assert self._changed.wait_for(holds, WAIT_S), what
 
     def task(self, at: int = 0) -> pb.TaskRun:
-        """The run that came as number `at`."""
+        """Wait for the run with index `at`, and return it."""
         self.until(lambda: len(self.tasks) > at, f"task {at} did not come: {self.words}")
         return self.tasks[at]
 
@@ -89,13 +89,13 @@ class RawWorker:
         self.until(lambda: kind in self.words, f"no {kind} came: {self.words}")
 
     def close(self) -> None:
-        """Says nothing more, and waits for the node to end the stream."""
+        """Close the sending side, and wait for the node to end the stream."""
         self._said.put(None)
         self.heard("end")
         self._channel.close()
 
     def hang_up(self) -> None:
-        """As a machine that loses its network: without a word."""
+        """Drop the stream without notice, as after a network failure."""
         self._call.cancel()
         self._said.put(None)
         self._thread.join(WAIT_S)

@@ -31,7 +31,7 @@ WITHIN_S = 60.0
 
 
 class Ground:
-    """One node that knows no handler by itself, and workers that come and go."""
+    """A node that lacks the handlers under test, and the remote workers that provide them."""
 
     def __init__(self, folder: Path, kafka: str, address: str) -> None:
         self._address = address
@@ -110,7 +110,7 @@ def test_a_task_runs_in_a_remote_worker_and_its_result_comes_back(ground: Ground
     assert ground.client.result(key, WITHIN_S) == "attempt 1"
 
 
-def test_its_check_is_asked_over_the_same_stream(ground: Ground) -> None:
+def test_checks_run_in_the_remote_worker(ground: Ground) -> None:
     lost = ground.submit("once", "dies-after")
     failed = ground.submit("once", "raises-before")
     assert ground.ended(lost) is TaskState.DONE
@@ -125,7 +125,7 @@ def test_an_at_most_once_task_never_runs_again(ground: Ground) -> None:
     assert ground.lines(key) == ["run-1"]
 
 
-def test_a_worker_without_the_token_is_refused_and_says_so(ground: Ground) -> None:
+def test_a_worker_with_a_wrong_token_exits_with_the_reason(ground: Ground) -> None:
     wrong = "some other token of some length"
     assert ground.start_worker(token=wrong).wait(WITHIN_S) == 2
     said = ground.log.read_text()
@@ -167,10 +167,10 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back
-def test_what_ran_in_a_worker_that_is_gone_is_checked_and_done_once(ground: Ground) -> None:
+def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(ground: Ground) -> None:
     key = ground.submit("once", "hangs-after")
     await_that(lambda: any(line.startswith("pid") for line in ground.lines(key)), "it did not begin")
-    # When: its machine is gone, without a word
+    # When the worker is killed
     ground.workers[0].kill()
     ground.start_worker()
     # Then

@@ -1,4 +1,4 @@
-"""Answers of HTTP/1.1 in all their lengths, and connections that are used again or not."""
+"""Tests the HTTP/1.1 client: response framing, size limits and connection reuse."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BODY_BYTES_MAX = 1000
 
 
 def ask(says: bytes, *, times: int = 1, hangs_up: bool = False, library: Any = asyncio) -> tuple[list[HttpAnswer], int]:
-    """Answers of a server that says this to each request, and how many connections it took."""
+    """Query a server that always responds with `says`. Return the responses and the number of connections used."""
     connections = 0
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -49,7 +49,7 @@ def ask(says: bytes, *, times: int = 1, hangs_up: bool = False, library: Any = a
         (b"HTTP/1.1 204 No Content\r\n\r\n", b""),
     ],
 )
-def test_a_connection_is_used_again_after_an_answer_that_says_where_it_ends(says: bytes, body: bytes) -> None:
+def test_a_connection_is_reused_after_a_delimited_response(says: bytes, body: bytes) -> None:
     answers, connections = ask(says, times=3)
     assert [answer.body for answer in answers] == [body] * 3
     assert connections == 1
@@ -60,20 +60,20 @@ def test_requests_work_if_a_handler_module_has_installed_uvloop() -> None:
     assert answers[0].body == b"well"
 
 
-def test_not_after_one_that_closes_it() -> None:
+def test_a_connection_is_not_reused_after_connection_close() -> None:
     answers, connections = ask(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 4\r\n\r\nwell", times=2)
     assert [answer.body for answer in answers] == [b"well"] * 2
     assert connections == 2
 
 
-def test_nor_after_two_answers_to_one_request() -> None:
+def test_a_connection_is_not_reused_after_an_extra_response() -> None:
     well, ill = (b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n" + body for body in (b"well", b"ill."))
     answers, connections = ask(well + ill, times=3)
     assert [answer.body for answer in answers] == [b"well"] * 3
     assert connections == 3
 
 
-def test_an_answer_may_end_with_its_connection() -> None:
+def test_a_response_can_be_delimited_by_closing_the_connection() -> None:
     answers, connections = ask(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\r\nwell", times=2, hangs_up=True)
     assert [answer.body for answer in answers] == [b"well"] * 2
     assert answers[0].headers == {"content-type": "text/plain"}
@@ -91,13 +91,13 @@ def test_an_answer_may_end_with_its_connection() -> None:
         b"SSH-2.0-OpenSSH_9.2\r\n",
     ],
 )
-def test_half_an_answer_is_none(says: bytes) -> None:
+def test_an_incomplete_response_is_an_error(says: bytes) -> None:
     with pytest.raises(NoHttpAnswer):
         ask(says, hangs_up=True)
 
 
 @pytest.mark.parametrize("abruptly", [False, True])
-def test_a_connection_that_was_closed_while_it_rested_costs_no_answer(abruptly: bool) -> None:
+def test_a_request_is_resent_when_an_idle_connection_was_closed(abruptly: bool) -> None:
     heard = 0
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -105,7 +105,7 @@ def test_a_connection_that_was_closed_while_it_rested_costs_no_answer(abruptly: 
         with contextlib.closing(writer):
             heard += len(await reader.read(len(REQUEST)))
             writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
-            await reader.read(1)  # the next request comes, and finds nobody
+            await reader.read(1)  # close as soon as the next request arrives
             if abruptly:
                 writer.transport.abort()
 
@@ -120,7 +120,7 @@ def test_a_connection_that_was_closed_while_it_rested_costs_no_answer(abruptly: 
     assert heard == 3 * len(REQUEST)
 
 
-def test_the_answer_before_is_not_taken_for_one_that_does_not_come() -> None:
+def test_a_previous_response_is_not_returned_for_an_unanswered_request() -> None:
     answers = [b"HTTP/1.1 204 No Content\r\n\r\n"]
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -139,13 +139,13 @@ def test_the_answer_before_is_not_taken_for_one_that_does_not_come() -> None:
         asyncio.run(run())
 
 
-def test_an_answer_without_end_is_cut_off() -> None:
+def test_an_oversized_body_is_cut_off() -> None:
     endless = b"HTTP/1.1 200 OK\r\n\r\n" + bytes(10 * BODY_BYTES_MAX)
     [answer], _ = ask(endless)
     assert len(answer.body) > BODY_BYTES_MAX
 
 
-def test_headers_without_end_are_no_answer() -> None:
+def test_oversized_headers_are_an_error() -> None:
     headers = b"".join(b"X-%d: %s\r\n" % (number, b"a" * 4000) for number in range(500))
     with pytest.raises(NoHttpAnswer, match="headers"):
         ask(b"HTTP/1.1 200 OK\r\n" + headers + b"Content-Length: 0\r\n\r\n")

@@ -1,4 +1,4 @@
-"""An HTTP service as a handler: what is posted, and what its answers mean."""
+"""Tests HTTP services as handlers: the request that is posted, and how each response is interpreted."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 
 class Service(ThreadingHTTPServer):
-    """Keeps every request. A task's first argument may tell it how to answer: [status, headers, body]."""
+    """Records every request. A task's `answer` argument can set the response: [status, headers, body]."""
 
     daemon_threads = True
-    request_queue_size = 128  # dozens of threads connect at once; the kernel resets what 5 places do not hold
+    request_queue_size = 128  # dozens of threads connect concurrently, which overflows the default of 5
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Request)
@@ -82,7 +82,7 @@ def is_retried(desk: Desk, outcome: Outcome) -> bool:
     return type(decide(policy, fault_of(outcome), {}, lambda: 0.5)).__name__ == "Again"
 
 
-def test_a_task_is_a_post_with_its_key_and_its_answer_the_result(desk: Desk, service: Service) -> None:
+def test_a_task_is_posted_with_its_key_and_the_response_is_its_result(desk: Desk, service: Service) -> None:
     outcome = desk.outcome(desk.offer("charge", attempt=2, order=42, amount=Decimal("1.50")))
     assert outcome.status is Status.DONE, outcome
     assert decode_value(outcome.result or b"") == {"order": 42, "amount": "1.50"}
@@ -95,14 +95,14 @@ def test_a_task_is_a_post_with_its_key_and_its_answer_the_result(desk: Desk, ser
     assert headers["Authorization"] == "Bearer abc"
 
 
-def test_arguments_by_position_are_the_body_itself(desk: Desk, service: Service) -> None:
+def test_positional_arguments_form_the_body(desk: Desk, service: Service) -> None:
     assert desk.value("charge", {"a": [1, None]}) == {"a": [1, None]}
     moment = datetime(2026, 1, 2, tzinfo=UTC)
     assert desk.value("charge", 1, moment) == [1, "2026-01-02T00:00:00+00:00"]
     assert desk.value("charge") == {}
 
 
-def test_a_connection_is_used_again(desk: Desk, service: Service) -> None:
+def test_connections_are_reused(desk: Desk, service: Service) -> None:
     before = service.connections
     for seq in desk.offer_many("charge", [(n,) for n in range(200)]):
         assert desk.outcome(seq).status is Status.DONE
@@ -113,7 +113,7 @@ def test_a_connection_is_used_again(desk: Desk, service: Service) -> None:
     ("status", "headers", "after_s"),
     [(429, {"Retry-After": "7"}, 7.0), (503, {"Retry-After": "0"}, 0.0), (409, {"Retry-After": "2"}, 2.0)],
 )
-def test_a_service_may_say_when_to_come_back(desk: Desk, status: int, headers: dict[str, str], after_s: float) -> None:
+def test_retry_after_sets_the_retry_delay(desk: Desk, status: int, headers: dict[str, str], after_s: float) -> None:
     outcome = desk.run("charge", answer=[status, headers, "busy"])
     assert outcome.status is Status.FAILED
     assert outcome.fault is not None
@@ -125,7 +125,7 @@ def test_a_service_may_say_when_to_come_back(desk: Desk, status: int, headers: d
     ("status", "again"),
     [(500, True), (503, True), (408, True), (429, True), (400, False), (404, False), (422, False), (302, False)],
 )
-def test_what_may_pass_is_tried_again_and_what_is_wrong_is_not(desk: Desk, status: int, again: bool) -> None:
+def test_transient_statuses_are_retried_and_permanent_ones_are_not(desk: Desk, status: int, again: bool) -> None:
     outcome = desk.run("charge", answer=[status, {}, "no such card"])
     assert outcome.status is Status.FAILED
     assert is_retried(desk, outcome) is again
@@ -133,7 +133,7 @@ def test_what_may_pass_is_tried_again_and_what_is_wrong_is_not(desk: Desk, statu
     assert str(status) in outcome.error
 
 
-def test_a_service_that_is_not_there_is_tried_again(desk: Desk) -> None:
+def test_an_unreachable_service_is_retried(desk: Desk) -> None:
     outcome = desk.run("away")
     assert outcome.status is Status.FAILED
     assert "did not answer" in (outcome.error or "")
@@ -141,13 +141,13 @@ def test_a_service_that_is_not_there_is_tried_again(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("value", [b"bytes", float("nan")])
-def test_what_is_no_json_fails_for_good(desk: Desk, value: object) -> None:
+def test_arguments_that_are_not_json_fail_permanently(desk: Desk, value: object) -> None:
     outcome = desk.run("charge", value)
     assert "JSON" in (outcome.error or "")
     assert not is_retried(desk, outcome)
 
 
-def test_an_answer_without_a_body_is_no_result(desk: Desk) -> None:
+def test_an_empty_response_has_no_result(desk: Desk) -> None:
     assert desk.run("charge", answer=[204, {}, ""]).result is None
     assert desk.value("charge", answer=[201, {"Content-Type": "text/plain"}, "made"]) == "made"
 
@@ -166,7 +166,7 @@ def test_an_answer_without_a_body_is_no_result(desk: Desk) -> None:
         ("https://pay.example/?key=secret#max_running=0", "max_running is 0"),
     ],
 )
-def test_a_service_that_makes_no_sense_is_named_without_its_secrets(url: str, why: str) -> None:
+def test_an_invalid_service_url_is_refused_without_leaking_secrets(url: str, why: str) -> None:
     with pytest.raises(HandlerLoadError) as refusal:
         load_services([f"charge={url}"])
     assert "HTTP service 'charge'" in str(refusal.value)
@@ -174,7 +174,7 @@ def test_a_service_that_makes_no_sense_is_named_without_its_secrets(url: str, wh
     assert "secret" not in str(refusal.value)
 
 
-def test_an_authorization_cannot_bring_other_headers_along(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_authorization_value_cannot_inject_headers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_HTTP_AUTHORIZATION_CHARGE", "Bearer secret\r\nHost: elsewhere")
     with pytest.raises(HandlerLoadError) as refusal:
         load_services(["charge=https://pay.example/"])

@@ -38,7 +38,7 @@ void quorate_free(uint8_t *out) { free(out); }
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """API and example, in one run of Maven; what it has fetched before it does not ask for again."""
+    """Build the API and the example in one Maven run, offline if possible."""
     if shutil.which("mvn") is None:
         pytest.skip("no Maven, so the Java example cannot be built")
     folder = tmp_path_factory.mktemp("maven")
@@ -54,7 +54,7 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
     raise AssertionError(done.stdout[-3000:])
 
 
-def test_the_jar_that_ships_is_what_maven_makes_of_its_source(built: Path) -> None:
+def test_the_shipped_jar_matches_a_fresh_maven_build(built: Path) -> None:
     with zipfile.ZipFile(API_JAR) as shipped, zipfile.ZipFile(built / "api/target/quorate.jar") as made:
         assert shipped.namelist() == made.namelist()
         spec = "META-INF/MANIFEST.MF"
@@ -87,8 +87,8 @@ def packing() -> Iterator[Desk]:
     desk.executor.stop(0.0)
 
 
-def test_a_library_that_knows_no_trace_yet_runs_as_before(tmp_path: Path) -> None:
-    """As built with the header of version 1, whose context was shorter."""
+def test_a_library_built_for_abi_1_still_runs(tmp_path: Path) -> None:
+    """Version 1 of the header had a shorter context, without the trace."""
     (tmp_path / "old.c").write_text(OLD_LIBRARY)
     try:
         desk = Desk(compiled_c(tmp_path / "old.c"))

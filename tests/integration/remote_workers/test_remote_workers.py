@@ -1,4 +1,4 @@
-"""What a node holds of remote workers: they answer for what they were given, may come back, and harm nobody when they do not."""
+"""Tests the node's side of the remote worker protocol: reports, reconnects, lost workers, draining and access."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def port(desk: Desk) -> int:
 
 @pytest.fixture
 def name(desk: Desk, request: pytest.FixtureRequest) -> str:
-    """A handler of the test's own, so that what one leaves behind reaches no other."""
+    """Return a handler name that is unique to the test, because all tests share the executor."""
     return str(request.node.name)
 
 
@@ -43,19 +43,19 @@ def terms(name: str, **options: object) -> tuple[pb.HandlerTerms, ...]:
     return (pb.HandlerTerms(name=name, **options),)  # type: ignore[arg-type]
 
 
-def test_it_answers_only_for_tasks_that_it_was_given(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_can_report_only_its_own_tasks(desk: Desk, port: int, name: str) -> None:
     honest = RawWorker(port, handlers=terms(name))
     honest.heard("welcome")
     seq = desk.offer(name)
     number = honest.task().number
-    # Given: another worker that answers for the task of the first one
+    # Given another worker that reports the first worker's task
     liar = RawWorker(port, handlers=terms(f"{name} too"))
     liar.heard("welcome")
     liar.end(number, number + 1, 1 << 63)
     other = desk.offer(f"{name} too")
     liar.end(liar.task().number)
     assert desk.outcome(other).status is Status.DONE
-    # Then: it did not count
+    # Then that report is ignored
     assert seq not in desk.outcomes
     honest.end(number, number, status=pb.TaskEnd.FAILED, error="E: first")
     honest.end(number)
@@ -65,7 +65,7 @@ def test_it_answers_only_for_tasks_that_it_was_given(desk: Desk, port: int, name
     liar.hang_up()
 
 
-def test_a_worker_whose_stream_broke_comes_back_and_reports(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_resumes_its_session_after_reconnecting(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name), slots=2)
     worker.heard("welcome")
     first = desk.offer(name)
@@ -83,19 +83,19 @@ def test_a_worker_whose_stream_broke_comes_back_and_reports(desk: Desk, port: in
     again.hang_up()
 
 
-def test_what_it_never_received_is_sent_again(desk: Desk, port: int, name: str) -> None:
+def test_an_undelivered_task_is_resent(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     seq = desk.offer(name)
     worker.task()
     worker.hang_up()
-    again = RawWorker(port, handlers=terms(name), session=worker.session)  # it says that it has nothing
+    again = RawWorker(port, handlers=terms(name), session=worker.session)  # it reports no running tasks
     again.end(again.task().number)
     assert desk.outcome(seq).status is Status.DONE
     again.hang_up()
 
 
-def test_a_worker_that_stays_away_costs_its_tasks_an_attempt(desk: Desk, port: int, name: str) -> None:
+def test_a_lost_worker_costs_its_tasks_an_attempt(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     seq = desk.offer(name)
@@ -104,14 +104,14 @@ def test_a_worker_that_stays_away_costs_its_tasks_an_attempt(desk: Desk, port: i
     outcome = desk.outcome(seq)
     assert outcome.status is Status.DIED
     assert "did not reconnect" in (outcome.error or "")
-    # When it comes after all, nobody knows it any more
+    # A late reconnect gets a new session
     late = RawWorker(port, handlers=terms(name), session=worker.session, numbers=(worker.tasks[0].number,))
     late.heard("welcome")
     assert not late.is_resumed
     late.hang_up()
 
 
-def test_another_worker_goes_on_with_what_waited(desk: Desk, port: int, name: str) -> None:
+def test_another_worker_takes_over_queued_tasks(desk: Desk, port: int, name: str) -> None:
     lost = RawWorker(port, handlers=terms(name))
     lost.heard("welcome")
     seqs = desk.offer_many(name, [()] * 20)
@@ -124,7 +124,7 @@ def test_another_worker_goes_on_with_what_waited(desk: Desk, port: int, name: st
     other.hang_up()
 
 
-def test_it_gets_no_more_than_its_slots(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_stays_within_its_slots(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name, lane="io-long"), slots=2)
     worker.heard("welcome")
     seqs = desk.offer_many(name, [()] * 5)
@@ -139,7 +139,7 @@ def test_it_gets_no_more_than_its_slots(desk: Desk, port: int, name: str) -> Non
     worker.hang_up()
 
 
-def test_a_cancelled_task_is_told_and_ends_as_the_worker_says(desk: Desk, port: int, name: str) -> None:
+def test_a_cancellation_is_forwarded_to_the_worker(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     seq = desk.offer(name)
@@ -151,7 +151,7 @@ def test_a_cancelled_task_is_told_and_ends_as_the_worker_says(desk: Desk, port: 
     worker.hang_up()
 
 
-def test_a_task_says_when_it_expires_and_who_never_heard_of_that_runs_it(desk: Desk, port: int, name: str) -> None:
+def test_expiry_is_sent_to_the_worker_which_may_ignore_it(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     late_ms = int(time.time() * 1000) - 60_000
@@ -164,7 +164,7 @@ def test_a_task_says_when_it_expires_and_who_never_heard_of_that_runs_it(desk: D
     worker.hang_up()
 
 
-def test_one_that_leaves_gets_nothing_more_and_loses_nothing(desk: Desk, port: int, name: str) -> None:
+def test_a_leaving_worker_gets_no_new_tasks(desk: Desk, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name), slots=4)
     stays = RawWorker(port, handlers=terms(name), slots=4)
     for each in (worker, stays):
@@ -224,7 +224,7 @@ def test_tasks_wait_for_a_worker_that_is_being_replaced(desk: Desk, port: int, n
         ({"handlers": terms("pay", lane="fast")}, "unknown lane 'fast'"),
     ],
 )
-def test_a_wrong_hello_is_refused_with_the_reason(port: int, hello: dict[str, object], why: str) -> None:
+def test_an_invalid_hello_is_refused_with_the_reason(port: int, hello: dict[str, object], why: str) -> None:
     worker = RawWorker(port, **hello)  # type: ignore[arg-type]
     worker.heard("end")
     assert worker.error is not None
@@ -232,7 +232,7 @@ def test_a_wrong_hello_is_refused_with_the_reason(port: int, hello: dict[str, ob
     assert why in worker.error.details()  # type: ignore[attr-defined]
 
 
-def test_without_the_token_nobody_comes_in(desk: Desk) -> None:
+def test_a_worker_without_the_token_is_refused(desk: Desk) -> None:
     port = desk.executor.listen("127.0.0.1:0", Access(token=TOKEN))
     for headers in ((), (("authorization", "Bearer wrong"),)):
         stranger = RawWorker(port, headers=headers)
@@ -244,7 +244,7 @@ def test_without_the_token_nobody_comes_in(desk: Desk) -> None:
     friend.hang_up()
 
 
-def test_beyond_this_machine_nothing_is_spoken_in_plain(desk: Desk) -> None:
+def test_listening_beyond_loopback_requires_tls(desk: Desk) -> None:
     with pytest.raises(ExecutorError, match="would not be encrypted"):
         desk.executor.listen("0.0.0.0:0", Access(token=TOKEN))
 

@@ -1,5 +1,4 @@
-"""Who may run tasks for a node: workers with a certificate of its authority, or with the token. All others hear why not, and nobody hears a
-secret."""
+"""Remote workers authenticate with a certificate or a token. Failures are explained, and never reveal a secret."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ WITHIN_S = 20.0
 
 @pytest.fixture(scope="module")
 def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """As `quorate certs` fills it; beside it the same by another authority."""
+    """Create certificates as `quorate certs` does, and a second set from another authority in `foreign`."""
     folder = tmp_path_factory.mktemp("certs")
     for place in (folder, folder / "foreign"):
         make_authority(place)
@@ -45,7 +44,7 @@ def desk() -> Iterator[Desk]:
 
 @pytest.fixture(scope="module")
 def ports(desk: Desk, certs: Path) -> Mapping[str, int]:
-    """One executor behind three doors."""
+    """Return the ports of three listeners of one executor, each with different access rules."""
     own = TlsFiles.of_node(certs, NODE)
     tls = {"ca": own.ca, "certificate": own.certificate, "key": own.key}
     return {
@@ -77,7 +76,7 @@ def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
         (tmp_path / "go").touch()
         assert desk.outcome(seq).status is Status.DONE
         leaving.join()
-    # Then: neither side has written a secret anywhere
+    # Then neither side has logged the token
     assert TOKEN not in caplog.text + repr(access)
 
 
@@ -98,7 +97,7 @@ def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
         ("plain", None, None, None),
     ],
 )
-def test_what_is_wrong_between_them_is_said_in_words(
+def test_tls_problems_are_diagnosed(
     certs: Path, ports: Mapping[str, int], door: str, whose: str | None, trusts: str | None, why: str | None
 ) -> None:
     ca = None if trusts is None else certs / trusts / "ca.crt"
@@ -107,7 +106,7 @@ def test_what_is_wrong_between_them_is_said_in_words(
     assert trouble is None if why is None else why in str(trouble)
 
 
-def test_who_hangs_up_before_a_word_says_nothing_of_certificates(certs: Path) -> None:
+def test_an_immediate_disconnect_is_not_blamed_on_certificates(certs: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as proxy, ThreadPoolExecutor(1) as pool:
         closed = pool.submit(lambda: proxy.accept()[0].close())
         assert shown(certs, "").trouble_with(f"127.0.0.1:{proxy.getsockname()[1]}") is None
@@ -139,7 +138,7 @@ def test_files_that_cannot_be_used_are_named_before_anything_starts(certs: Path)
         assert why in str(refusal.value)
 
 
-def test_a_token_does_not_leave_this_machine_in_plain_unasked() -> None:
+def test_a_token_is_not_sent_unencrypted_to_a_remote_host_by_default() -> None:
     with pytest.raises(ExecutorError, match="unencrypted") as refusal:
         RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN))
     assert TOKEN not in str(refusal.value)

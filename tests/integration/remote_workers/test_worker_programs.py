@@ -1,4 +1,4 @@
-"""Workers as programs, one in each language: they leave in good order, and the example in Go is built and runs."""
+"""Remote workers in Python, Java and Go shut down gracefully, and the Go example builds and runs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.executor import Status
 from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_worker, python_worker
 from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that
 
-# Building fetches much on a fresh machine.
+# The first build downloads many dependencies.
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).parents[3]
@@ -26,7 +26,7 @@ LEAVES_S = 20.0
 
 @contextmanager
 def working(desk: Desk, command: Sequence[object], handler: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A worker that has named this handler to the desk's executor."""
+    """Start a worker, and wait until the executor knows `handler`."""
     node = f"127.0.0.1:{desk.executor.listen('127.0.0.1:0')}"
     program = [str(part).replace("NODE", node) for part in command]
     with subprocess.Popen(program, cwd=ROOT, env={**os.environ, "PYTHONPATH": str(ROOT)}) as worker:
@@ -45,7 +45,7 @@ def desk() -> Iterator[Desk]:
 
 
 @pytest.mark.parametrize("command", [python_worker, java_worker, go_worker])
-def test_one_that_is_told_to_end_finishes_what_it_has_and_the_node_hears_of_it(
+def test_a_worker_finishes_its_running_task_after_sigterm(
     desk: Desk, command: Callable[[], Command], tmp_path: Path
 ) -> None:
     with working(desk, command(), "wait") as worker:
@@ -54,7 +54,7 @@ def test_one_that_is_told_to_end_finishes_what_it_has_and_the_node_hears_of_it(
         worker.send_signal(signal.SIGTERM)
         (tmp_path / "go").touch()
         assert desk.outcome(seq).status is Status.DONE
-        assert worker.wait(LEAVES_S) in (0, 128 + signal.SIGTERM)  # Java tells the signal
+        assert worker.wait(LEAVES_S) in (0, 128 + signal.SIGTERM)  # the JVM's exit status includes the signal
 
 
 def test_the_example_in_go_is_built_with_its_own_tools_and_runs(desk: Desk, tmp_path: Path) -> None:
