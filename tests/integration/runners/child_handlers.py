@@ -1,4 +1,4 @@
-"""Handlers that behave well, badly, or not at all; what the tests of the child's side run in real runners."""
+"""Well-behaved and misbehaving handlers for the tests of worker processes."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def segfault() -> None:
     ctypes.string_at(0)
 
 
-# Time
+# Timeouts and cancellation
 
 
 def _appear(path: str) -> None:
@@ -140,7 +140,7 @@ def limited_sleep() -> str:
 
 @handler(timeout_s=0.2)
 def limited_naps() -> str:
-    """For a thread: an exception reaches it between two naps."""
+    """Sleep in short steps, because a thread can be interrupted only between them."""
     while True:
         time.sleep(0.01)
 
@@ -172,7 +172,7 @@ def stubborn(started: str) -> None:
 
 @handler(timeout_s=0.1)
 def deaf(path: str) -> None:
-    """A thread that no exception reaches until the file appears, as one in C code."""
+    """Block until the file exists. Like a thread in C code, this cannot be interrupted."""
     subprocess.run([sys.executable, "-c", _WAIT, path], check=True)
 
 
@@ -204,7 +204,7 @@ async def async_wait_for(path: str, started: str) -> str:
 
 @handler
 def interval(seconds: float) -> list[float]:
-    """When it ran."""
+    """Sleep, and return the start and end times."""
     started_s = time.monotonic()
     time.sleep(seconds)
     return [started_s, time.monotonic()]
@@ -219,7 +219,7 @@ async def async_interval(seconds: float) -> list[float]:
 
 @handler
 def blink(count: int) -> None:
-    """Busy for a few dozen microseconds, so that what strikes may come at any step."""
+    """Compute for a few dozen microseconds, so that an interrupt can arrive at any step."""
     for _ in range(count):
         len("")
 
@@ -247,7 +247,7 @@ def ask_whether_cancelled(context: Context, started: str) -> str:
 
 @handler
 def tiny(path: str, number: int) -> None:
-    """Leaves a trace of every run."""
+    """Record the run in a file."""
     with open(path, "a") as runs:
         runs.write(f"{number}\n")
 
@@ -258,7 +258,7 @@ async def async_tiny(path: str, number: int) -> None:
         runs.write(f"{number}\n")
 
 
-# Copies
+# Forking
 
 
 @handler
@@ -329,7 +329,7 @@ def say_by_others() -> None:
 
 @handler
 def say_later(path: str, said: str) -> None:
-    """A thread that outlives its task."""
+    """Start a thread that prints after its task has ended."""
 
     def speak() -> None:
         while not os.path.exists(path):
@@ -356,7 +356,7 @@ def log_by_context(context: Context) -> None:
 
 @handler
 def report_fast(context: Context, seconds: float, path: str) -> None:
-    """Reports as fast as it can for a while, then waits for the file with its last word said."""
+    """Report progress as fast as possible for a while, send a final report, and wait for the file."""
     end_s = time.monotonic() + seconds
     done = 0
     while time.monotonic() < end_s:
@@ -421,5 +421,5 @@ async def steps(count: int, seconds: float) -> None:
 
 @handler
 async def wait_in_the_loop(seconds: float) -> None:
-    """What a coroutine must not do."""
+    """Block the event loop."""
     time.sleep(seconds)

@@ -1,6 +1,7 @@
-"""A program on a kernel without pidfds, as before Linux 5.3: `python -m tests.integration.runners.old_kernel PROGRAM ARGUMENTS..`.
+"""Runs a program as on a kernel without pidfds (before Linux 5.3), or in an older container engine.
 
-A filter of system calls answers that there are none, as older container engines do.
+Usage: `python -m tests.integration.runners.old_kernel PROGRAM ARGUMENT ...`. A seccomp filter makes the pidfd system
+calls fail with ENOSYS.
 """
 
 from __future__ import annotations

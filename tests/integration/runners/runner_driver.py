@@ -1,4 +1,4 @@
-"""Starts the child's side of a runner as a real process and speaks the node's part of the protocol, one message at a time."""
+"""Starts a real worker process and plays the node's side of the protocol, one message at a time."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _START = (
 
 
 class Runner:
-    """`messages`: all that came from either socket, in order of arrival. `ended`: number -> fields of its answer."""
+    """A worker process. `messages` holds all that it has sent, in order, and `ended` its outcomes by task number."""
 
     def __init__(self, form: str, folder: Path, *modules: str, slots: int = 1, log: str = "") -> None:
         self.messages: list[list[Any]] = []
@@ -57,7 +57,7 @@ class Runner:
         self._readers = {self.data: FrameReader(), self.control: FrameReader()}
 
     def run(self, handler: str, *args: object, lease: int = 0, **kwargs: object) -> int:
-        """Sends one task; its number."""
+        """Send one task, and return its number."""
         return self.run_many(handler, [(args, kwargs)], lease=lease)[0]
 
     def run_many(
@@ -70,7 +70,7 @@ class Runner:
         lease: int = 0,
         expires_ms: int = 0,
     ) -> list[int]:
-        """Sends one batch; its numbers. Keys are numbers + 100."""
+        """Send one batch, and return its task numbers. Each key is the number plus 100."""
         first = self.next
         tasks = [
             Task(0, number + 100, attempt, handler, encode_arguments(args, kwargs), kind, 2, lease, expires_ms)
@@ -81,7 +81,7 @@ class Runner:
         return list(range(first, self.next))
 
     def run_mixed(self, calls: list[tuple[str, tuple[object, ...]]]) -> list[int]:
-        """Sends one batch of different handlers; its numbers."""
+        """Send one batch with different handlers, and return its task numbers."""
         first = self.next
         tasks = [
             Task(0, number + 100, 1, handler, encode_arguments(args, {}), "")
@@ -98,12 +98,12 @@ class Runner:
         self.control.sendall(b"".join(encode_frame(message) for message in messages))
 
     def pump(self, timeout_s: float) -> bool:
-        """Takes in what comes within this time; False when nothing did."""
+        """Receive messages for up to `timeout_s`, and return whether anything arrived."""
         ready, _, _ = select.select(list(self._readers), [], [], timeout_s)
         for each in ready:
             try:
                 data = each.recv(262_144)
-            except ConnectionResetError:  # it ended with something unread
+            except ConnectionResetError:  # the worker exited with unread data
                 data = b""
             if not data:
                 del self._readers[each]
@@ -123,7 +123,7 @@ class Runner:
             self.ended[number] = fields
 
     def await_message(self, kind: str, *, after: int = 0) -> list[Any]:
-        """The first message of this kind from index `after` on."""
+        """Wait for the first message of this kind at or after index `after`, and return it."""
         end_s = time.monotonic() + DEADLINE_S
         while True:
             for message in self.messages[after:]:
@@ -134,7 +134,7 @@ class Runner:
             self.pump(0.5)
 
     def outcome(self, number: int) -> list[Any]:
-        """Status, result, error, traceback, sample, output."""
+        """Wait for the task, and return its status, result, error, traceback, sample, output and fault."""
         end_s = time.monotonic() + DEADLINE_S
         while number not in self.ended:
             assert time.monotonic() < end_s, f"no outcome of {number}; {self.messages[-5:]}"
@@ -143,7 +143,7 @@ class Runner:
         return self.ended[number]
 
     def await_end(self) -> int:
-        """Reads both sockets to their ends; the exit code."""
+        """Read both sockets until they close, and return the exit code."""
         end_s = time.monotonic() + DEADLINE_S
         while self._readers:
             assert time.monotonic() < end_s, "the runner did not end"
@@ -151,7 +151,7 @@ class Runner:
         return self.process.wait(DEADLINE_S)
 
     def close(self) -> str:
-        """Ends it for sure; what it wrote to the real stderr."""
+        """Kill the process, and return what it wrote to its real stderr."""
         if self._errors is None:
             self.process.kill()
             self._errors = self.process.communicate()[1].decode()
@@ -168,7 +168,7 @@ def await_file(path: Path) -> None:
 
 
 def await_text(path: Path, text: str) -> None:
-    """Waits until the file holds something, which must be this."""
+    """Wait until the file is not empty, and check that it contains exactly `text`."""
     await_file(path)
     end_s = time.monotonic() + DEADLINE_S
     while not (found := path.read_text()):

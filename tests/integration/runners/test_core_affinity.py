@@ -1,4 +1,4 @@
-"""Threads of a busy process are kept to one core, and the programs that they start are not."""
+"""The threads of a busy process are pinned to one core, but the programs that they start are not."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ WITHIN_S = 45.0
 
 
 class Busy:
-    """A thread that computes until it is told to rest."""
+    """A thread that computes until `rests` is set."""
 
     def __init__(self) -> None:
         self.rests = threading.Event()
@@ -60,22 +60,20 @@ def turn_until(affinity: CoreAffinity, is_so: Callable[[], bool], pause_s: float
         time.sleep(pause_s)
 
 
-def test_a_busy_thread_is_kept_to_one_core_until_it_rests(busy: Busy, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(core_affinity, "GATHER_ABOVE", 0.2)  # a machine full of other tests gives it no more
+def test_a_busy_thread_is_pinned_until_it_is_idle(busy: Busy, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(core_affinity, "GATHER_ABOVE", 0.2)  # a loaded machine may not give it more CPU
     monkeypatch.setattr(core_affinity, "SPREAD_BELOW", 0.1)
     affinity = CoreAffinity()
     assert busy.cores == CORES
     turn_until(affinity, lambda: len(busy.cores) == 1)
-    assert os.sched_getaffinity(0) == CORES  # the main thread is free
+    assert os.sched_getaffinity(0) == CORES  # the main thread is not pinned
     busy.rests.set()
     turn_until(affinity, lambda: busy.cores == CORES)
 
 
-def test_when_it_moves_the_main_thread_stays_free_however_busy_it_is(
-    busy: Busy, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_main_thread_stays_unpinned_when_the_core_changes(busy: Busy, monkeypatch: pytest.MonkeyPatch) -> None:
     first, second, *_ = sorted(CORES)
-    wanted: list[int | None] = [first]  # others would have to crowd one core and then the other
+    wanted: list[int | None] = [first]  # a real change would need load on one core and then the other
     monkeypatch.setattr(core_affinity, "choose_core", lambda *_: wanted[0])
     affinity = CoreAffinity()
     for core in (first, second, first):
@@ -86,7 +84,7 @@ def test_when_it_moves_the_main_thread_stays_free_however_busy_it_is(
     turn_until(affinity, lambda: busy.cores == CORES)
 
 
-def test_runners_may_use_all_cores_though_a_thread_that_is_kept_started_them() -> None:
+def test_a_fork_server_started_by_a_pinned_thread_uses_all_cores() -> None:
     def start() -> ForkServerClient:
         os.sched_setaffinity(0, {min(CORES)})
         return ForkServerClient()

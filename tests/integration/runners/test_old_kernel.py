@@ -1,4 +1,4 @@
-"""Workers that end, on a kernel that cannot tell so by pidfds: no death is missed, and nobody else pays."""
+"""Reruns the worker death tests with pidfds disabled, as on an old kernel."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FAILURES = "tests/integration/standalone_executor/test_executor_failures.py"
 SUCH = "crash_costs or kill_from_outside or copy_that or fork_server_may_die or program_is_killed"
 
 
-def test_ends_of_workers_are_noticed() -> None:
+def test_worker_deaths_are_detected_without_pidfds() -> None:
     pytest_there = [
         sys.executable,
         "-m",

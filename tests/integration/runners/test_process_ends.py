@@ -1,4 +1,4 @@
-"""Processes that are waited for: told when they have ended, whatever the kernel says of them on the way."""
+"""Tests `await_ends`, which waits for processes to exit."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.cluster.local.process_ends import await_ends
 pytestmark = pytest.mark.integration
 
 
-def test_who_ends_is_waited_for_and_who_does_not_is_named() -> None:
+def test_await_ends_returns_the_processes_that_are_still_running() -> None:
     with subprocess.Popen(["sleep", "60"]) as stays, subprocess.Popen(["sleep", "0.1"]) as goes:
         processes = [psutil.Process(stays.pid), psutil.Process(goes.pid)]
         assert [process.pid for process in await_ends(processes, 2.0)] == [stays.pid]
@@ -22,8 +22,8 @@ def test_who_ends_is_waited_for_and_who_does_not_is_named() -> None:
         assert await_ends(processes, 20.0) == []
 
 
-def test_one_that_is_being_reaped_just_now_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Since Linux 6.15 `pidfd_open` says ENOENT then, for a moment."""
+def test_await_ends_tolerates_a_process_that_is_being_reaped(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Since Linux 6.15, `pidfd_open` briefly fails with ENOENT for such a process."""
     really = os.pidfd_open
     answers = [FileNotFoundError(errno.ENOENT, "No such file or directory")]
 

@@ -1,4 +1,4 @@
-"""In a process of threads brief tasks take turns in one thread; and none of them waits for one that turns out not to be brief."""
+"""In a thread worker, very short tasks share one thread, but do not wait for a task that turns out to be slow."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def turn(until=None):
 PROVEN = 400  # many more than it takes to be known as brief
 
 
-def test_brief_tasks_share_a_thread_and_who_is_not_brief_after_all_holds_up_nobody(
+def test_brief_tasks_share_a_thread_and_a_slow_one_does_not_block_them(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:
     # Given a handler that has always been brief
@@ -40,7 +40,7 @@ def test_brief_tasks_share_a_thread_and_who_is_not_brief_after_all_holds_up_nobo
     # When one of its tasks waits, with others behind it
     go = tmp_path / "go"
     waiting, *behind = runner.run_many("turn", [((str(go),), {}), *[((), {})] * 50])
-    # Then these run all the same
+    # Then the others still run
     for number in behind:
         assert runner.outcome(number)[0] == "done"
     assert waiting not in runner.ended

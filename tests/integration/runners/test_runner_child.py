@@ -1,4 +1,4 @@
-"""The child's side of a runner that runs one task at a time, as a real process."""
+"""Tests a real worker process that runs one task at a time."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_hello_names_the_form_and_every_handler(runner: Runner) -> None:
     assert {"add", "async_add"} <= {fields[0] for fields in handlers}
 
 
-def test_values_errors_and_wrong_calls(runner: Runner) -> None:
+def test_worker_reports_results_errors_and_invalid_calls(runner: Runner) -> None:
     assert runner.outcome(runner.run("noop"))[:2] == ["done", None]
     status, result, *_ = runner.outcome(runner.run("add", 2, b=3))
     assert (status, decode_value(result)) == ("done", 5)
@@ -54,20 +54,20 @@ def test_values_errors_and_wrong_calls(runner: Runner) -> None:
 
 
 @pytest.mark.parametrize("name", ["limited_spin", "limited_sleep", "async_limited", "async_limited_spin"])
-def test_a_task_whose_time_is_over_is_struck_and_the_next_one_runs(runner: Runner, name: str) -> None:
+def test_a_timed_out_task_is_interrupted_and_the_next_one_runs(runner: Runner, name: str) -> None:
     status, _, error, *_ = runner.outcome(runner.run(name))
     assert (status, error) == ("timed_out", f"handler {name!r} ran longer than its timeout_s of 0.2")
     assert decode_value(runner.outcome(runner.run("add", 1, 1))[1]) == 2
 
 
-def test_a_row_of_brief_tasks_has_its_limit_each_for_itself(runner: Runner) -> None:
+def test_each_task_in_a_batch_has_its_own_timeout(runner: Runner) -> None:
     numbers = runner.run_many("nap", [((0.02,), {})] * 40)
     assert {runner.outcome(number)[0] for number in numbers} == {"done"}
     assert runner.outcome(runner.run("nap", 60.0))[0] == "timed_out"
 
 
 @pytest.mark.parametrize("name", ["spin", "doze", "async_doze"])
-def test_cancelling_strikes_what_runs(runner: Runner, tmp_path: Path, name: str) -> None:
+def test_cancel_interrupts_a_running_task(runner: Runner, tmp_path: Path, name: str) -> None:
     number = runner.run(name, str(tmp_path / "started"))
     await_file(tmp_path / "started")
     runner.tell("cancel", number)
@@ -76,22 +76,22 @@ def test_cancelling_strikes_what_runs(runner: Runner, tmp_path: Path, name: str)
     assert runner.outcome(runner.run("add", 1, 1))[0] == "done"
 
 
-def test_cancelling_strikes_nothing_but_the_number_it_names(runner: Runner, tmp_path: Path) -> None:
+def test_cancel_affects_only_the_named_task(runner: Runner, tmp_path: Path) -> None:
     ended = runner.run("noop")
     runner.outcome(ended)
     number = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     runner.tell("cancel", ended)
     runner.tell("cancel", number + 1)
-    runner.tell("recall", [])  # answered after both were heard
+    runner.tell("recall", [])  # the reply shows that both were processed
     runner.await_message("recalled")
     (tmp_path / "end").touch()
     assert runner.outcome(number)[0] == "done"
 
 
-def test_cancelling_a_row_of_brief_tasks_never_strikes_a_neighbour(runner: Runner) -> None:
-    # A signal may arrive at any step: in the handler, when it has just ended, or for a task that has not begun. How many hit depends on
-    # the machine: as many rounds as it takes.
+def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner) -> None:
+    # A signal can arrive during the handler, just after it, or before the task starts. How often it hits a running task
+    # depends on the machine, so repeat until enough have been cancelled.
     cancelled = 0
     end_s = time.monotonic() + 15
     while cancelled < 10 and time.monotonic() < end_s:
@@ -111,7 +111,7 @@ def test_a_handler_may_ask_whether_it_was_cancelled(runner: Runner, tmp_path: Pa
     assert decode_value(runner.outcome(number)[1]) == "True"
 
 
-def test_a_handler_that_hangs_leaves_beats_and_its_number(runner: Runner, tmp_path: Path) -> None:
+def test_a_hanging_task_keeps_its_slot_while_heartbeats_continue(runner: Runner, tmp_path: Path) -> None:
     number = runner.run("stubborn", str(tmp_path / "started"))
     await_file(tmp_path / "started")
     runner.tell("cancel", number)
@@ -122,7 +122,7 @@ def test_a_handler_that_hangs_leaves_beats_and_its_number(runner: Runner, tmp_pa
     assert number not in runner.ended
 
 
-def test_each_number_is_run_or_recalled_never_both_and_never_neither(runner: Runner, tmp_path: Path) -> None:
+def test_each_task_is_either_run_or_recalled_exactly_once(runner: Runner, tmp_path: Path) -> None:
     runs = tmp_path / "runs"
     expected: set[int] = set()
     recalled: list[int] = []
@@ -145,7 +145,7 @@ def test_each_number_is_run_or_recalled_never_both_and_never_neither(runner: Run
     assert ran
 
 
-def test_what_is_recalled_before_it_is_read_does_not_run(runner: Runner, tmp_path: Path) -> None:
+def test_a_task_recalled_before_it_arrives_does_not_run(runner: Runner, tmp_path: Path) -> None:
     first = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     runner.tell("recall", [first, first + 1, first + 2])  # these two are not even sent yet
@@ -157,7 +157,7 @@ def test_what_is_recalled_before_it_is_read_does_not_run(runner: Runner, tmp_pat
     assert numbers[1] not in runner.ended
 
 
-def test_what_has_ended_is_told_while_a_slow_task_runs_after_it(runner: Runner, tmp_path: Path) -> None:
+def test_a_finished_task_is_reported_while_a_slow_one_runs(runner: Runner, tmp_path: Path) -> None:
     numbers = runner.run_many("noop", [((), {})] * 2)
     first, tasks = runner.next, ["wait_for", str(tmp_path / "end"), str(tmp_path / "started")]
     for number in numbers:
@@ -165,25 +165,25 @@ def test_what_has_ended_is_told_while_a_slow_task_runs_after_it(runner: Runner, 
     # Given one batch of a brief and a slow task
     runner.run_mixed([("noop", ()), (tasks[0], tuple(tasks[1:]))])
     await_file(tmp_path / "started")
-    # When the node looks for what waits behind it
+    # When the node tries to recall the slow task
     runner.tell("recall", [first + 1])
-    # Then the brief one is told
+    # Then the brief task is reported
     assert runner.outcome(first)[0] == "done"
     assert runner.await_message("recalled")[1] == []
     assert first + 1 not in runner.ended
 
 
 @pytest.mark.parametrize(("name", "code"), [("die_at_once", 5), ("segfault", -signal.SIGSEGV)])
-def test_a_death_names_the_task_that_ran(runner: Runner, name: str, code: int) -> None:
+def test_the_slot_table_names_the_task_that_crashed_the_worker(runner: Runner, name: str, code: int) -> None:
     runner.run_mixed([("noop", ()), (name, ()), ("noop", ())])
     assert runner.await_end() == code
-    assert runner.table.running(1)[0][0] == 2  # the second one pays
+    assert runner.table.running(1)[0][0] == 2  # the crash is attributed to the second task
     assert 3 not in runner.ended
     if name == "segfault":
         assert "in segfault" in runner.close()
 
 
-def test_between_batches_nobody_pays(runner: Runner) -> None:
+def test_the_slot_table_is_empty_between_batches(runner: Runner) -> None:
     for count in range(1, 4):
         numbers = runner.run_mixed([("noop", ())] * 3 + [("fail" if count == 2 else "add", (1, 1)), ("noop", ())])
         for number in numbers:
@@ -193,14 +193,14 @@ def test_between_batches_nobody_pays(runner: Runner) -> None:
 
 
 @pytest.mark.parametrize("name", ["fork", "async_fork"])
-def test_a_copy_of_the_process_never_answers(runner: Runner, tmp_path: Path, name: str) -> None:
+def test_a_forked_child_never_reports_an_outcome(runner: Runner, tmp_path: Path, name: str) -> None:
     runs, end = tmp_path / "runs", tmp_path / "end"
     runner.run_mixed([(name, (str(tmp_path / "exit"), str(end))), ("tiny", (str(runs), 2))])
-    # When the copy has returned, and the original still runs
+    # When the child has returned and the parent is still running
     await_text(tmp_path / "exit", "0")
     assert runner.table.running(1)[0][0] == 1
     end.touch()
-    # Then only the original goes on
+    # Then only the parent continues
     assert decode_value(runner.outcome(1)[1]) == "original"
     assert runner.outcome(2)[0] == "done"
     assert runs.read_text() == "2\n"
@@ -212,7 +212,7 @@ def test_a_handler_may_use_processes_of_its_own(runner: Runner, method: str) -> 
     assert runner.outcome(runner.run("noop"))[0] == "done"
 
 
-def test_when_the_node_is_gone_the_process_ends_amid_a_handler(runner: Runner, tmp_path: Path) -> None:
+def test_a_busy_worker_exits_when_its_node_is_gone(runner: Runner, tmp_path: Path) -> None:
     runner.run("spin", str(tmp_path / "started"))
     await_file(tmp_path / "started")
     runner.data.close()
@@ -220,7 +220,7 @@ def test_when_the_node_is_gone_the_process_ends_amid_a_handler(runner: Runner, t
     assert runner.process.wait(10) == 0
 
 
-def test_drained_it_finishes_what_it_has_and_ends(runner: Runner, tmp_path: Path) -> None:
+def test_a_drained_worker_finishes_its_tasks_and_exits(runner: Runner, tmp_path: Path) -> None:
     number = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
     behind = runner.run("add", 1, 2)
     await_file(tmp_path / "started")
@@ -230,7 +230,7 @@ def test_drained_it_finishes_what_it_has_and_ends(runner: Runner, tmp_path: Path
     assert runner.ended[number][0] == runner.ended[behind][0] == "done"
 
 
-def test_signals_to_the_whole_group_do_not_end_it(runner: Runner) -> None:
+def test_worker_ignores_sigint_and_sigterm(runner: Runner) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         os.kill(runner.process.pid, number)
     assert runner.outcome(runner.run("add", 1, 1))[0] == "done"

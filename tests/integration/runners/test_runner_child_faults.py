@@ -1,4 +1,4 @@
-"""What a runner tells of an error, in each form: enough to decide about a retry without importing the handler."""
+"""Every type of worker reports enough about an error for the node to decide on a retry without importing the handler."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 @pytest.mark.parametrize(
     ("form", "prefix"), [(Form.PROCESS, ""), (Form.PROCESS, "async_"), (Form.THREADS, ""), (Form.LOOP, "async_")]
 )
-def test_classes_and_wait_of_an_error_are_told(start_runner: Callable[..., Runner], form: Form, prefix: str) -> None:
+def test_worker_reports_the_exception_classes_and_retry_delay(
+    start_runner: Callable[..., Runner], form: Form, prefix: str
+) -> None:
     runner = start_runner(form)
     runner.await_message("hello")
     failed = runner.outcome(runner.run(f"{prefix}fail"))

@@ -1,4 +1,4 @@
-"""How a runner is born and how it ends: modules, hooks, and functions that nobody declared."""
+"""Tests a worker's startup and shutdown: loading modules, hooks, and importing undeclared functions."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_hooks_run_once_before_the_first_and_after_the_last_task(
         ),
     ],
 )
-def test_a_runner_that_cannot_serve_says_why_and_ends(
+def test_a_worker_that_cannot_start_reports_the_reason_and_exits(
     start_runner: Callable[..., Runner], tmp_path: Path, text: str, reason: str
 ) -> None:
     write(tmp_path, "unlucky", text)
@@ -112,7 +112,7 @@ def declare():
 """
 
 
-def test_handlers_may_be_declared_when_all_modules_are_there(
+def test_handlers_can_be_declared_after_all_modules_are_loaded(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:
     write(tmp_path, "declares_late", LATE)
@@ -185,7 +185,7 @@ def test_a_function_that_cannot_be_imported_fails_its_tasks_and_nothing_else(
     assert runner.process.poll() is None
 
 
-def test_an_import_does_not_count_as_running_but_a_death_in_it_is_paid_for(
+def test_import_time_is_not_run_time_but_a_crash_in_it_is_attributed_to_the_task(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:
     write(tmp_path, "deadly", "import os; os._exit(6)")

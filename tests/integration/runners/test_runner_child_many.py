@@ -1,4 +1,4 @@
-"""The child's side of runners that run many tasks at once: threads, and an event loop."""
+"""Tests worker processes that run many tasks concurrently, in threads or on an event loop."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def form(request: pytest.FixtureRequest) -> Form:
 
 @pytest.fixture
 def prefix(form: Form) -> str:
-    """Before the names of handlers that suit the form."""
+    """Return the name prefix of the handlers that suit this type of worker."""
     return PREFIX[form]
 
 
@@ -36,7 +36,7 @@ def runner(form: Form, start_runner: Callable[..., Runner]) -> Runner:
     return made
 
 
-def test_values_errors_and_wrong_calls(runner: Runner, prefix: str) -> None:
+def test_worker_reports_results_errors_and_invalid_calls(runner: Runner, prefix: str) -> None:
     assert runner.outcome(runner.run(f"{prefix}noop"))[:2] == ["done", None]
     assert decode_value(runner.outcome(runner.run(f"{prefix}add", 2, b=3))[1]) == 5
     (number,) = runner.run_many(f"{prefix}about", [((), {})], kind="big", attempt=2)
@@ -49,7 +49,7 @@ def test_values_errors_and_wrong_calls(runner: Runner, prefix: str) -> None:
     assert runner.outcome(runner.run("nobody"))[0] == "unknown_handler"
 
 
-def test_as_many_run_at_once_as_there_are_slots(runner: Runner, prefix: str, tmp_path: Path) -> None:
+def test_concurrency_equals_the_number_of_slots(runner: Runner, prefix: str, tmp_path: Path) -> None:
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(9)]
     for n in range(8):
         await_file(tmp_path / str(n))
@@ -60,17 +60,17 @@ def test_as_many_run_at_once_as_there_are_slots(runner: Runner, prefix: str, tmp
     (tmp_path / "end").touch()
     assert {runner.outcome(number)[0] for number in numbers} == {"done"}
     runner.outcome(runner.run(f"{prefix}noop"))
-    runner.tell("recall", [])  # what is answered after this saw all rows cleared
+    runner.tell("recall", [])  # by the time of the reply, all slots have been cleared
     runner.await_message("recalled")
     assert runner.table.running() == []
 
 
-def test_fewer_slots_after_a_resize(runner: Runner, prefix: str, tmp_path: Path) -> None:
-    # Given eight tasks at once
+def test_a_resize_reduces_concurrency(runner: Runner, prefix: str, tmp_path: Path) -> None:
+    # Given eight running tasks
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(8)]
     for n in range(8):
         await_file(tmp_path / str(n))
-    # When there is one slot from here on
+    # When the worker is resized to one slot
     runner.tell("resize", 1)
     runner.tell("recall", [])
     runner.await_message("recalled")
@@ -83,7 +83,7 @@ def test_fewer_slots_after_a_resize(runner: Runner, prefix: str, tmp_path: Path)
     assert all(before[1] <= after[0] for before, after in pairwise(intervals))
 
 
-def test_a_task_whose_time_is_over_is_struck(runner: Runner, form: Form) -> None:
+def test_a_timed_out_task_is_interrupted(runner: Runner, form: Form) -> None:
     name = "limited_naps" if form is Form.THREADS else "async_limited"
     numbers = [runner.run(name) for _ in range(3)]
     for number in numbers:
@@ -92,7 +92,7 @@ def test_a_task_whose_time_is_over_is_struck(runner: Runner, form: Form) -> None
     assert runner.outcome(runner.run("add" if form is Form.THREADS else "async_add", 1, 1))[0] == "done"
 
 
-def test_cancelling_strikes_the_number_it_names(runner: Runner, form: Form, tmp_path: Path) -> None:
+def test_cancel_interrupts_only_the_named_task(runner: Runner, form: Form, tmp_path: Path) -> None:
     name = "spin" if form is Form.THREADS else "async_doze"
     numbers = [runner.run(name, str(tmp_path / str(n))) for n in range(3)]
     for n in range(3):
@@ -103,9 +103,9 @@ def test_cancelling_strikes_the_number_it_names(runner: Runner, form: Form, tmp_
     assert sorted(number for number, _ in runner.table.running()) == [numbers[0], numbers[2]]
 
 
-def test_cancelling_brief_tasks_never_strikes_a_neighbour(runner: Runner, prefix: str) -> None:
-    # A strike may arrive at any step: in the handler, when it has just ended, or for a task that has not begun. How many hit depends on
-    # the machine: as many rounds as it takes.
+def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner, prefix: str) -> None:
+    # An interrupt can arrive during the handler, just after it, or before the task starts. How often it hits a running
+    # task depends on the machine, so repeat until enough have been cancelled.
     cancelled = turn = 0
     end_s = time.monotonic() + 15
     while cancelled < 20 and time.monotonic() < end_s:
@@ -128,18 +128,16 @@ def test_a_handler_that_does_not_stop_is_abandoned_and_later_reported(
     status, _, error, *_ = runner.outcome(number)
     assert status == "timed_out"
     assert "did not stop within 5 s and was abandoned" in error
-    # Then its place works, and the beat counts it
+    # Then its slot is usable again, and the heartbeat counts the abandoned task
     assert runner.outcome(runner.run(f"{prefix}noop"))[0] == "done"
     assert runner.await_message("beat", after=len(runner.messages))[4] == 1
-    # When it ends after all, the node hears that, and nothing else of it
+    # When it finally ends, the worker reports only that it has stopped
     (tmp_path / "end").touch()
     assert runner.await_message("stopped") == ["stopped", [number]]
     assert runner.await_message("beat", after=len(runner.messages))[4] == 0
 
 
-def test_each_number_is_run_or_recalled_never_both_and_never_neither(
-    runner: Runner, prefix: str, tmp_path: Path
-) -> None:
+def test_each_task_is_either_run_or_recalled_exactly_once(runner: Runner, prefix: str, tmp_path: Path) -> None:
     runs = tmp_path / "runs"
     expected: set[int] = set()
     recalled: list[int] = []
@@ -163,18 +161,18 @@ def test_each_number_is_run_or_recalled_never_both_and_never_neither(
     assert ran
 
 
-def test_a_copy_of_the_process_never_answers(runner: Runner, prefix: str, tmp_path: Path) -> None:
+def test_a_forked_child_never_reports_an_outcome(runner: Runner, prefix: str, tmp_path: Path) -> None:
     number = runner.run(f"{prefix}fork", str(tmp_path / "exit"), str(tmp_path / "end"))
-    # When the copy has returned, and the original still runs
+    # When the child has returned and the parent is still running
     await_text(tmp_path / "exit", "0")
     assert [each for each, _ in runner.table.running()] == [number]
     (tmp_path / "end").touch()
-    # Then only the original goes on
+    # Then only the parent continues
     assert decode_value(runner.outcome(number)[1]) == "original"
     assert runner.outcome(runner.run(f"{prefix}add", 1, 1))[0] == "done"
 
 
-def test_drained_it_finishes_what_it_has_and_ends(runner: Runner, prefix: str, tmp_path: Path) -> None:
+def test_a_drained_worker_finishes_its_tasks_and_exits(runner: Runner, prefix: str, tmp_path: Path) -> None:
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(9)]
     await_file(tmp_path / "0")
     runner.tell("drain")
@@ -183,7 +181,7 @@ def test_drained_it_finishes_what_it_has_and_ends(runner: Runner, prefix: str, t
     assert {runner.ended[number][0] for number in numbers} == {"done"}
 
 
-def test_a_loop_that_does_not_turn_names_the_task_that_holds_it(
+def test_the_heartbeat_names_the_task_that_blocks_the_event_loop(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:
     runner = start_runner(Form.LOOP, slots=8)
@@ -193,7 +191,7 @@ def test_a_loop_that_does_not_turn_names_the_task_that_holds_it(
     while (beat := runner.await_message("beat", after=len(runner.messages)))[3] == 0:
         assert holder not in runner.ended
     assert beat[3] == holder
-    # When it turns again, nobody is named
+    # Once the loop runs again, the heartbeat names no task
     (tmp_path / "end").touch()
     assert runner.outcome(holder)[0] == "done"
     while runner.await_message("beat", after=len(runner.messages))[3] != 0:

@@ -1,7 +1,7 @@
-"""What a task is said to have cost, by real work in real runners. Bounds are wide: other processes share the machine.
+"""Tests how real workers measure a task's cost. The bounds are wide because other processes share the machine.
 
-A sleep ends at a fixed moment. A thread that loses its core on the way into it waits for a core during its sleep, and that counts in
-`run_queue_s` only. So a sleep is a lower bound of both waits together.
+A sleep ends at a fixed time. If a thread is preempted just before it sleeps, its wait for a core overlaps the sleep and
+counts only in `run_queue_s`. The sleep is therefore a lower bound only for the sum of both waits.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def runner(request: pytest.FixtureRequest, start_runner: Callable[..., Runner]) 
 
 
 @pytest.mark.parametrize("name", ["burn", "burn_native"])
-def test_a_burner_uses_cpu_and_is_not_blocked(runner: Runner, name: str) -> None:
+def test_a_cpu_bound_task_uses_cpu_and_is_not_blocked(runner: Runner, name: str) -> None:
     sample = cost(runner, name, 0.2)
     assert 0.2 <= sample.cpu_s < 0.25
     assert sample.blocked_s < 0.1
@@ -52,23 +52,23 @@ def test_a_sleeper_is_blocked_and_uses_no_cpu(runner: Runner) -> None:
 def test_a_mixed_task_shows_both(runner: Runner) -> None:
     sample = cost(runner, "burn_then_sleep", 0.15)
     assert 0.15 <= sample.cpu_s < 0.2
-    asleep_s = 0.15 - (sample.cpu_s - 0.15)  # the way into the sleep takes CPU too
+    asleep_s = 0.15 - (sample.cpu_s - 0.15)  # entering the sleep also takes CPU
     assert asleep_s - sample.run_queue_s <= sample.blocked_s < 0.3
 
 
-def test_a_named_part_counts_as_io(runner: Runner) -> None:
+def test_a_context_io_block_counts_as_io(runner: Runner) -> None:
     sample = cost(runner, "call_somebody", 0.1)
     assert 0.1 <= sample.io_s < 0.18 + sample.run_queue_s
     assert sample.wall_s >= 0.2
 
 
-def test_waiting_for_a_core_is_not_being_blocked(start_runner: Callable[..., Runner]) -> None:
-    # Given more burners than cores
+def test_waiting_for_a_core_does_not_count_as_blocked(start_runner: Callable[..., Runner]) -> None:
+    # Given more CPU-bound workers than cores
     runners = [start_runner() for _ in range(2 * len(os.sched_getaffinity(0)))]
     for runner in runners:
         runner.await_message("hello")
     numbers = [runner.run("burn", 0.4) for runner in runners]
-    # Then each had to wait for a core, and none is said to be blocked for as long
+    # Then they wait for a core, but that time is not reported as blocked
     samples = []
     for runner, number in zip(runners, numbers, strict=True):
         runner.outcome(number)
@@ -79,14 +79,12 @@ def test_waiting_for_a_core_is_not_being_blocked(start_runner: Callable[..., Run
         assert sample.blocked_s < 0.1 + 0.2 * sample.wall_s
 
 
-def test_memory_that_a_task_keeps_is_seen(start_runner: Callable[..., Runner]) -> None:
+def test_retained_memory_is_measured(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner()
     assert 35e6 < cost(runner, "grow", 40).memory_bytes < 60e6
 
 
-def test_neighbours_in_the_process_make_a_measurement_inexact(
-    start_runner: Callable[..., Runner], tmp_path: Path
-) -> None:
+def test_concurrent_tasks_make_a_measurement_inexact(start_runner: Callable[..., Runner], tmp_path: Path) -> None:
     runner = start_runner(Form.THREADS, slots=4)
     started, go = [tmp_path / f"started {number}" for number in range(3)], tmp_path / "go"
     numbers = [runner.run("wait_for", str(go), str(each)) for each in started]
@@ -125,7 +123,7 @@ def test_a_coroutine_is_charged_for_its_steps_only(start_runner: Callable[..., R
         assert sample.blocked_s >= 0.1
 
 
-def test_a_step_that_waits_in_the_loop_is_as_long_as_it_waits(start_runner: Callable[..., Runner]) -> None:
+def test_a_blocking_call_counts_toward_the_step_time(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner(Form.LOOP)
     sample = cost(runner, "wait_in_the_loop", 0.1)
     assert sample.wall_s >= 0.1
@@ -134,9 +132,7 @@ def test_a_step_that_waits_in_the_loop_is_as_long_as_it_waits(start_runner: Call
     assert sample.cpu_s < 0.02
 
 
-def test_a_brief_handler_is_measured_in_its_first_runs_and_then_once_in_a_while(
-    start_runner: Callable[..., Runner],
-) -> None:
+def test_a_brief_handler_is_measured_at_first_and_then_sampled(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner()
     numbers = runner.run_many("noop", [((), {})] * 225)
     for number in numbers:

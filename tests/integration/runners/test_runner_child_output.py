@@ -1,4 +1,4 @@
-"""What tasks print, log and report of their progress, each kept apart."""
+"""Workers capture the printed output, logs and progress of each task separately."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("form", Form)
-def test_output_of_tasks_at_the_same_time_is_kept_apart(start_runner: Callable[..., Runner], form: Form) -> None:
+def test_output_of_concurrent_tasks_is_kept_separate(start_runner: Callable[..., Runner], form: Form) -> None:
     runner = start_runner(form, slots=4)
     name = "async_say" if form is Form.LOOP else "say"
     words = ["alpha", "beta", "gamma", "delta"]
@@ -26,7 +26,7 @@ def test_output_of_tasks_at_the_same_time_is_kept_apart(start_runner: Callable[.
     assert runner.outcome(runner.run("async_noop" if form is Form.LOOP else "noop"))[5] is None
 
 
-def test_of_much_output_the_end_is_kept(start_runner: Callable[..., Runner]) -> None:
+def test_long_output_is_truncated_to_its_end(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner()
     output = runner.outcome(runner.run("say_much", 10_000))[5]
     assert output.endswith("line 9998 ü\nline 9999 ü\n")
@@ -39,7 +39,7 @@ def test_a_failed_task_keeps_its_output(start_runner: Callable[..., Runner]) -> 
     assert (status, output) == ("failed", "before the end\n")
 
 
-def test_threads_of_a_handler_are_heard_and_programs_write_where_they_always_would(
+def test_output_of_handler_threads_is_captured_but_not_that_of_subprocesses(
     start_runner: Callable[..., Runner],
 ) -> None:
     runner = start_runner()
@@ -49,7 +49,7 @@ def test_threads_of_a_handler_are_heard_and_programs_write_where_they_always_wou
     assert "said at import, by no task\n" in errors
 
 
-def test_what_is_said_between_tasks_belongs_to_none(start_runner: Callable[..., Runner], tmp_path: Path) -> None:
+def test_output_between_tasks_belongs_to_no_task(start_runner: Callable[..., Runner], tmp_path: Path) -> None:
     runner = start_runner()
     runner.outcome(runner.run("say_later", str(tmp_path / "go"), str(tmp_path / "said")))
     (tmp_path / "go").touch()
@@ -58,14 +58,14 @@ def test_what_is_said_between_tasks_belongs_to_none(start_runner: Callable[..., 
     assert "long after\n" in runner.close()
 
 
-def test_the_logger_of_the_context_is_heard_from_info_on(start_runner: Callable[..., Runner]) -> None:
+def test_context_logger_is_captured_at_info_level(start_runner: Callable[..., Runner]) -> None:
     runner = start_runner()
     number = runner.run("log_by_context")
     assert runner.outcome(number)[5] == f"INFO task.log_by_context: at {number + 100}\n"
 
 
 @pytest.mark.parametrize("form", [Form.PROCESS, Form.THREADS])
-def test_progress_leaves_at_most_five_times_a_second_and_the_newest_always(
+def test_progress_is_throttled_and_the_latest_report_is_always_sent(
     start_runner: Callable[..., Runner], tmp_path: Path, form: Form
 ) -> None:
     runner = start_runner(form)

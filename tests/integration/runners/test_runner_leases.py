@@ -1,6 +1,7 @@
-"""What needs a lease runs in a runner only while that lease is held; and a runner ends itself in time, without a word from the node.
+"""A worker runs a leased task only while that lease is held, and exits on its own before the lease expires.
 
-The test is the node: it writes the hour into the shared table, and then says nothing more, as a node does that was stopped.
+The test plays the node: it writes the lease's deadline into the shared table and then stays silent, like a suspended
+node.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ Start = Callable[..., Runner]
 
 
 def begin(runner: Runner, name: str, folder: Path, *, lease: int, until_s: float) -> int:
-    """A task of this lease that runs until the file "end" appears, with the hour so far ahead."""
+    """Start a task with this lease that runs until the file "end" exists. The held lease expires in `until_s`."""
     runner.await_message("hello")
     runner.table.hold(LEASE, time.monotonic() + until_s)
     number = runner.run(name, str(folder / "end"), str(folder / "started"), lease=lease)
@@ -37,13 +38,13 @@ def begin(runner: Runner, name: str, folder: Path, *, lease: int, until_s: float
 
 
 def live_until(runner: Runner, at_s: float) -> None:
-    """Listens to its beats until then."""
+    """Receive heartbeats until `at_s`."""
     while time.monotonic() < at_s:
         runner.await_message("beat", after=len(runner.messages))
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_a_task_begins_only_under_the_lease_that_is_held_and_before_its_hour(
+def test_a_task_starts_only_under_a_held_and_unexpired_lease(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
@@ -61,7 +62,7 @@ def test_a_task_begins_only_under_the_lease_that_is_held_and_before_its_hour(
 
 
 @pytest.mark.parametrize("form", [Form.PROCESS, Form.THREADS])
-def test_the_lease_is_looked_at_last_of_all_after_an_import(start_runner: Start, tmp_path: Path, form: Form) -> None:
+def test_the_lease_is_checked_after_the_import(start_runner: Start, tmp_path: Path, form: Form) -> None:
     (tmp_path / "slow_to_load.py").write_text(
         "import pathlib, time\n"
         f"pathlib.Path({str(tmp_path / 'loading')!r}).touch()\n"
@@ -81,7 +82,7 @@ def test_the_lease_is_looked_at_last_of_all_after_an_import(start_runner: Start,
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_a_runner_ends_itself_before_the_hour_of_what_runs_in_it(
+def test_a_worker_exits_before_the_lease_of_its_task_expires(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
@@ -95,7 +96,7 @@ def test_a_runner_ends_itself_before_the_hour_of_what_runs_in_it(
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_a_runner_ends_itself_when_another_lease_is_held(
+def test_a_worker_exits_when_the_lease_is_replaced(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
@@ -104,20 +105,18 @@ def test_a_runner_ends_itself_when_another_lease_is_held(
     assert runner.await_end() == OUTLIVED_EXIT_CODE
 
 
-def test_a_runner_whose_node_reads_nothing_any_more_ends_itself_all_the_same(
-    start_runner: Start, tmp_path: Path
-) -> None:
-    """Its sockets are full, so whoever tells the node something stands still there."""
+def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runner: Start, tmp_path: Path) -> None:
+    """The sockets are full, so any thread that writes to the node blocks."""
     runner = start_runner(Form.THREADS, slots=8)
     hour_s = time.monotonic() + SOON_S + 2
     begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=SOON_S + 2)
-    runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of each
+    runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
     assert runner.process.wait(20) == OUTLIVED_EXIT_CODE
     assert time.monotonic() < hour_s
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_what_runs_without_a_lease_runs_on_also_after_what_had_one(
+def test_a_task_without_a_lease_is_unaffected_by_earlier_leased_tasks(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
@@ -132,7 +131,7 @@ def test_what_runs_without_a_lease_runs_on_also_after_what_had_one(
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_as_long_as_the_hour_is_put_off_it_runs_on(
+def test_a_task_keeps_running_while_its_lease_is_renewed(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
@@ -145,7 +144,7 @@ def test_as_long_as_the_hour_is_put_off_it_runs_on(
 
 
 @pytest.mark.parametrize(("form", "name"), [(Form.THREADS, "deaf"), (Form.LOOP, "async_deaf")])
-def test_what_was_given_up_and_still_runs_ends_its_process_too(
+def test_an_abandoned_task_that_outlives_its_lease_ends_the_worker(
     start_runner: Start, tmp_path: Path, form: Form, name: str
 ) -> None:
     runner = start_runner(form)
@@ -155,11 +154,11 @@ def test_what_was_given_up_and_still_runs_ends_its_process_too(
     assert runner.outcome(number)[0] == "timed_out"
     runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
     assert runner.await_end() == OUTLIVED_EXIT_CODE
-    (tmp_path / "end").touch()  # for the program that it has started
+    (tmp_path / "end").touch()  # lets its subprocess exit
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
-def test_a_task_that_has_expired_does_not_begin(start_runner: Start, form: Form, prefix: str) -> None:
+def test_an_expired_task_does_not_start(start_runner: Start, form: Form, prefix: str) -> None:
     runner = start_runner(form)
     runner.await_message("hello")
     now_ms = int(time.time() * 1000)

@@ -1,4 +1,4 @@
-"""What handlers print and log reaches the log of their node once, with its task, in the form that their own configuration says."""
+"""A handler's output and log records reach the node's log once, tagged with the task or in the user's own format."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3} "
 
 @pytest.fixture
 def said(start_runner: Callable[..., Runner], tmp_path: Path) -> Callable[..., tuple[int, str, str]]:
-    """Of a module with this configuration: the key of a task that paid 5, what stands in the log, and what was kept with the task."""
+    """Return a function that runs `pay` under a logging configuration, and returns its key, log and captured output."""
 
     def pay(configuration: str, log: str = "text", form: Form = Form.PROCESS) -> tuple[int, str, str]:
         (tmp_path / "shop.py").write_text(f"import logging, logging.config, sys\n{configuration}\n{PAYS}")
@@ -53,7 +53,7 @@ def said(start_runner: Callable[..., Runner], tmp_path: Path) -> Callable[..., t
     ids=["none", "a level and no format", "an error tracker"],
 )
 @pytest.mark.parametrize("form", [Form.PROCESS, Form.THREADS])
-def test_each_line_stands_there_once_with_handler_key_and_attempt(
+def test_each_line_is_logged_once_with_handler_key_and_attempt(
     said: Callable[..., tuple[int, str, str]], configuration: str, form: Form
 ) -> None:
     key, log, kept = said(configuration, form=form)
@@ -63,21 +63,21 @@ def test_each_line_stands_there_once_with_handler_key_and_attempt(
     assert kept == "INFO shop: paid 5\nthanks\nfor 5\n"
 
 
-def test_a_level_of_the_users_counts(said: Callable[..., tuple[int, str, str]]) -> None:
+def test_a_user_defined_log_level_applies(said: Callable[..., tuple[int, str, str]]) -> None:
     assert "details of 5" in said("logging.basicConfig(level=logging.DEBUG)")[1]
     assert "paid 5" not in said("logging.getLogger().setLevel(logging.ERROR)")[1]
 
 
 @pytest.mark.parametrize("log_form", ["text", "json"])
-def test_lines_in_a_format_of_the_users_stay_as_they_are(
-    said: Callable[..., tuple[int, str, str]], log_form: str
-) -> None:
+def test_a_user_defined_log_format_is_preserved(said: Callable[..., tuple[int, str, str]], log_form: str) -> None:
     _, log, kept = said("logging.basicConfig(level=logging.INFO, format='my %(name)s: %(message)s')", log_form)
     assert log.splitlines()[0] == "my shop: paid 5"
     assert (log.count("paid 5"), kept) == (1, "my shop: paid 5\nthanks\nfor 5\n")
 
 
-def test_a_handler_of_one_logger_is_enough(said: Callable[..., tuple[int, str, str]], tmp_path: Path) -> None:
+def test_a_record_with_its_own_log_handler_is_not_duplicated(
+    said: Callable[..., tuple[int, str, str]], tmp_path: Path
+) -> None:
     _, log, _ = said("logging.getLogger('shop').addHandler(logging.StreamHandler(sys.stdout))")
     assert log.count("paid 5") == 1
     _, log, _ = said(f"logging.getLogger('shop').addHandler(logging.FileHandler({str(tmp_path / 'shop.log')!r}))")
@@ -85,11 +85,11 @@ def test_a_handler_of_one_logger_is_enough(said: Callable[..., tuple[int, str, s
     assert (tmp_path / "shop.log").read_text() == "paid 5\n"
 
 
-def test_json_lines_have_the_task_and_what_the_program_adds(said: Callable[..., tuple[int, str, str]]) -> None:
+def test_json_log_lines_include_the_task_fields(said: Callable[..., tuple[int, str, str]]) -> None:
     own = json.dumps({"event": "mine"})
     key, log, _ = said(f"print({own!r})", "json")
     first, paid, *printed = log.splitlines()
-    assert first == own  # said at import
+    assert first == own  # printed at import
     fields = json.loads(paid)
     assert fields.pop("time").endswith("+00:00")
     assert fields == {
@@ -103,7 +103,7 @@ def test_json_lines_have_the_task_and_what_the_program_adds(said: Callable[..., 
     assert [json.loads(line)["message"] for line in printed] == ["thanks", "for 5"]
 
 
-def test_json_that_a_task_prints_stays_as_it_is_and_an_unended_line_is_ended(
+def test_printed_json_is_unchanged_and_a_missing_newline_is_added(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:
     (tmp_path / "words.py").write_text(
