@@ -1,4 +1,4 @@
-"""What the tests of the executor share: handlers that misbehave in every way, and a desk that waits for outcomes."""
+"""Shared by the executor tests: misbehaving handlers, and a wrapper that offers tasks and waits for their outcomes."""
 
 from __future__ import annotations
 
@@ -200,7 +200,7 @@ def close_everything():
 
 
 class Desk:
-    """An executor and the outcomes it gave, to wait for by seq."""
+    """Wraps an executor, and collects its outcomes by sequence number so that tests can wait for them."""
 
     def __init__(
         self,
@@ -255,7 +255,7 @@ class Desk:
         trace: str = "",
         **kwargs: object,
     ) -> int:
-        """The seq of the task."""
+        """Offer one task, and return its sequence number."""
         (seq,) = self.offer_many(
             handler, [args], attempt=attempt, lease=lease, expires_ms=expires_ms, trace=trace, **kwargs
         )
@@ -272,7 +272,7 @@ class Desk:
         trace: str = "",
         **kwargs: object,
     ) -> list[int]:
-        """In one go, so that brief ones travel in batches."""
+        """Offer the tasks in one call, so that brief ones are sent in batches. Return their sequence numbers."""
         seqs = list(range(self._seq + 1, self._seq + len(calls) + 1))
         self._seq += len(calls)
         self.executor.offer(
@@ -297,7 +297,7 @@ class Desk:
         return self.outcomes[seq]
 
     def until(self, holds: Callable[[], bool], what: str, timeout_s: float = WAIT_S) -> None:
-        """Waits for news (outcomes, labels, progress) that make it hold."""
+        """Wait until new outcomes, labels or progress make `holds` true."""
         with self._changed:
             assert self._changed.wait_for(holds, timeout_s), what
 
@@ -314,7 +314,7 @@ class Desk:
 
 
 def await_that(holds: Callable[[], object], what: str, timeout_s: float = WAIT_S) -> None:
-    """Asks again and again, for facts of the system that nobody announces: files, processes."""
+    """Poll until `holds` is true. Use this for state without notifications, such as files and processes."""
     end_s = time.monotonic() + timeout_s
     while not holds():
         assert time.monotonic() < end_s, what
@@ -332,7 +332,7 @@ def is_alive(pid: int) -> bool:
 
 
 def kill(pid: int) -> bool:
-    """False: it was gone already."""
+    """Send SIGKILL, and return whether the process still existed."""
     try:
         os.kill(pid, 9)
     except ProcessLookupError:

@@ -32,7 +32,7 @@ Make = Callable[..., Desk]
 ADD_PAUSED = Limits(paused_handlers=frozenset({"add"}))
 
 
-def test_values_errors_and_wrong_calls(desk: Make) -> None:
+def test_executor_reports_results_errors_and_invalid_calls(desk: Make) -> None:
     one = desk()
     assert one.executor.handlers["later"].is_async
     assert one.value("add", 2, b=3) == 5
@@ -51,7 +51,7 @@ def test_values_errors_and_wrong_calls(desk: Make) -> None:
     assert one.executor.statistics().died == 0
 
 
-def test_before_the_start_it_can_be_asked_and_tuned_but_takes_nothing(module: str) -> None:
+def test_an_unstarted_executor_can_be_queried_and_tuned_but_refuses_tasks(module: str) -> None:
     executor = Executor([module])
     executor.tune(ADD_PAUSED)
     assert executor.limits == ADD_PAUSED
@@ -91,7 +91,7 @@ def test_many_brief_tasks_end_once_each(desk: Make) -> None:
     assert [one.outcome(seq).status for seq in seqs] == [Status.DONE] * 2000
 
 
-def test_what_waits_and_what_runs_can_be_cancelled(desk: Make, tmp_path: Path) -> None:
+def test_queued_and_running_tasks_can_be_cancelled(desk: Make, tmp_path: Path) -> None:
     one = desk(2, limits=ADD_PAUSED)
     two = [one.offer("wait_for", str(tmp_path / "never"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
@@ -124,7 +124,7 @@ def test_threads_and_coroutines_are_cancelled_one_by_one(desk: Make, tmp_path: P
     assert one.pids() == before
 
 
-def test_who_does_not_heed_a_cancellation_is_killed_if_that_was_asked_for(desk: Make, tmp_path: Path) -> None:
+def test_a_task_that_ignores_cancellation_is_killed_on_request(desk: Make, tmp_path: Path) -> None:
     one = desk()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
     await_file(tmp_path / "started")
@@ -133,7 +133,7 @@ def test_who_does_not_heed_a_cancellation_is_killed_if_that_was_asked_for(desk: 
     assert (outcome.status, "cancellation" in (outcome.error or "")) == (Status.CANCELLED, True)
 
 
-def test_stop_returns_what_was_not_started(desk: Make, tmp_path: Path) -> None:
+def test_stop_returns_unstarted_tasks(desk: Make, tmp_path: Path) -> None:
     one = desk(2, limits=ADD_PAUSED)
     running = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
@@ -194,7 +194,7 @@ def test_progress_and_output_come_with_the_task(desk: Make, tmp_path: Path) -> N
     assert "ERROR shop: logged" in output
 
 
-def test_limits_change_while_it_runs(desk: Make, tmp_path: Path) -> None:
+def test_limits_can_be_changed_at_runtime(desk: Make, tmp_path: Path) -> None:
     one = desk(limits=ADD_PAUSED)
     paused = one.offer("add", 1, 2)
     assert one.value("about")
@@ -207,7 +207,7 @@ def test_limits_change_while_it_runs(desk: Make, tmp_path: Path) -> None:
     assert one.executor.limits == Limits()
 
 
-def test_a_paused_lane_has_no_room(desk: Make) -> None:
+def test_a_paused_lane_has_no_capacity(desk: Make) -> None:
     one = desk(limits=Limits(paused_lanes=frozenset({Lane.CPU_SHORT})))
     assert one.executor.statistics().lanes[Lane.CPU_SHORT].room == 0
     assert one.executor.room(Lane.CPU_SHORT) == 0
@@ -237,9 +237,7 @@ def test_a_module_that_cannot_be_loaded_is_named(
     executor.stop()
 
 
-def test_a_check_may_stand_in_a_module_that_imports_the_handlers(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_check_can_be_in_a_module_that_imports_the_handlers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "from quorate.executor import handler\n@handler(check='shop_checks:was_paid')\ndef pay(): ..."
     (tmp_path / "shop_handlers.py").write_text(text)
     (tmp_path / "shop_checks.py").write_text(
@@ -251,7 +249,7 @@ def test_a_check_may_stand_in_a_module_that_imports_the_handlers(
         assert set(executor.handlers) == {"pay", "late"}
 
 
-def test_more_than_it_holds_is_refused_whole(desk: Make) -> None:
+def test_an_offer_over_the_task_limit_is_refused_entirely(desk: Make) -> None:
     one = desk()
     tasks = [Task(seq, seq, 1, "nothing", encode_arguments((), {})) for seq in range(20_001)]
     with pytest.raises(Exception, match="the limit is 20000"):
@@ -259,7 +257,7 @@ def test_more_than_it_holds_is_refused_whole(desk: Make) -> None:
     assert one.executor.statistics().lanes[Lane.CPU_SHORT].queued == 0
 
 
-def test_what_returned_none_is_told_as_a_number_if_wanted(module: str) -> None:
+def test_on_done_receives_tasks_that_returned_none(module: str) -> None:
     outcomes: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
     done: queue.SimpleQueue[int] = queue.SimpleQueue()
 
@@ -271,16 +269,16 @@ def test_what_returned_none_is_told_as_a_number_if_wanted(module: str) -> None:
         for seq in seqs:
             done.put(seq)
 
-    # Given somebody who wants plain successes apart
+    # Given an executor with an `on_done` callback
     with Executor([module], workers=1, on_outcomes=ended, on_done=returned_none) as executor:
         executor.start()
 
-        # When tasks return nothing, return a value, and a function returns nothing
+        # When some tasks return None, one returns a value, and a submitted function returns None
         executor.offer([Task(seq, seq, 1, "nothing", encode_arguments((), {})) for seq in range(3)])
         executor.offer([Task(3, 3, 1, "add", encode_arguments((1, 2), {}))])
         assert executor.submit(time.sleep, 0.001).result(WAIT_S) is None
 
-        # Then only the first are told as numbers, and nothing is held any more
+        # Then only the first ones are reported through `on_done`
         assert sorted(done.get(timeout=WAIT_S) for _ in range(3)) == [0, 1, 2]
         outcome = outcomes.get(timeout=WAIT_S)
         assert (outcome.seq, outcome.status) == (3, Status.DONE)
@@ -288,7 +286,7 @@ def test_what_returned_none_is_told_as_a_number_if_wanted(module: str) -> None:
     assert outcomes.empty()
 
 
-def test_a_key_that_no_worker_can_be_told_fails_its_own_task_only(desk: Make) -> None:
+def test_an_unencodable_key_fails_only_its_own_task(desk: Make) -> None:
     one = desk()
     nothing = encode_arguments((), {})
     one.executor.offer([Task(seq, 2**64 if seq == 1001 else seq, 1, "nothing", nothing) for seq in range(1000, 1003)])

@@ -112,9 +112,7 @@ def test_nothing_is_queued_behind_a_long_task_and_short_tasks_still_run(feeder: 
 
 
 @pytest.mark.parametrize(("handler", "count"), [("block_thread", 10), ("block_loop", 100)])
-def test_pools_start_and_grow_for_tasks_that_wait_outside(
-    feeder: Feeder, tmp_path: Path, handler: str, count: int
-) -> None:
+def test_pools_start_and_grow_for_expected_tasks(feeder: Feeder, tmp_path: Path, handler: str, count: int) -> None:
     feeder.add(handler, count, str(tmp_path / "go"))
     feeder.feed_until(lambda: not feeder.backlog[handler])
     (tmp_path / "go").touch()

@@ -1,4 +1,4 @@
-"""Checks are asked in real workers, in all three forms; whatever goes wrong with one is UNKNOWN, with a reason, and harms nobody else."""
+"""Checks run in all three types of worker. Any failure of a check yields UNKNOWN with a reason, and affects no other."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def unchecked(): pass
 
 
 class Desk:
-    """An executor and the outcomes it gave, by seq."""
+    """Wraps an executor, and collects the outcomes of its checks and tasks by sequence number."""
 
     def __init__(self, module: str) -> None:
         self.outcomes: dict[int, Outcome] = {}
@@ -133,7 +133,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
         desk.executor.stop(1.0)
 
 
-def test_the_declaration_travels_and_the_check_stays(desk: Desk) -> None:
+def test_executor_exposes_the_guarantee_and_check_terms_of_a_handler(desk: Desk) -> None:
     handlers = desk.executor.handlers
     assert handlers["in_loop"].guarantee is Guarantee.EXACTLY_ONCE
     assert handlers["in_loop"].check == CheckTerms(settle_s=60.0, is_async=True)
@@ -145,7 +145,7 @@ def test_the_declaration_travels_and_the_check_stays(desk: Desk) -> None:
 @pytest.mark.parametrize(
     ("handler", "form"), [("in_process", Form.PROCESS), ("in_thread", Form.THREADS), ("in_loop", Form.LOOP)]
 )
-def test_a_check_is_told_of_its_task_in_every_form(desk: Desk, handler: str, form: Form) -> None:
+def test_a_check_receives_the_arguments_and_context_in_every_worker_type(desk: Desk, handler: str, form: Form) -> None:
     outcome = desk.ask(handler, "x", b=[1], attempt=2, kind="k")
     assert outcome.status is Status.DONE
     assert (outcome.result, outcome.error) == (None, None)
@@ -158,7 +158,7 @@ def test_a_check_is_told_of_its_task_in_every_form(desk: Desk, handler: str, for
 
 
 @pytest.mark.parametrize(("said", "answer"), [("yes", Answer.DONE), ("no", Answer.NOT_DONE), ("?", Answer.UNKNOWN)])
-def test_a_function_answers_by_true_false_and_none(desk: Desk, said: str, answer: Answer) -> None:
+def test_true_false_and_none_map_to_done_not_done_and_unknown(desk: Desk, said: str, answer: Answer) -> None:
     outcome = desk.ask("plain", said)
     assert outcome.checked is not None
     assert outcome.checked.answer is answer
@@ -177,7 +177,7 @@ def test_a_function_answers_by_true_false_and_none(desk: Desk, said: str, answer
     ],
 )
 @pytest.mark.parametrize("handler", ["breaks_in_process", "breaks_in_thread", "breaks_in_loop"])
-def test_whatever_goes_wrong_is_unknown(desk: Desk, handler: str, how: str, status: Status, why: str) -> None:
+def test_any_check_failure_yields_unknown(desk: Desk, handler: str, how: str, status: Status, why: str) -> None:
     outcome = desk.ask(handler, how)
     assert outcome.status is status, outcome
     assert outcome.checked is not None
@@ -187,14 +187,14 @@ def test_whatever_goes_wrong_is_unknown(desk: Desk, handler: str, how: str, stat
     assert desk.ask("plain", "yes").checked == CheckResult(Answer.DONE)
 
 
-def test_a_check_that_heeds_no_time_limit_is_killed(desk: Desk) -> None:
+def test_a_check_that_ignores_its_timeout_is_killed(desk: Desk) -> None:
     outcome = desk.ask("breaks_in_process", "listens to nobody")
     assert outcome.status is Status.TIMED_OUT
     assert outcome.checked == (Answer.UNKNOWN, "the check of 'breaks_in_process' did not answer within 0.3 s")
 
 
 @pytest.mark.parametrize("handler", ["unchecked", "once", "nobody"])
-def test_a_handler_without_a_check_is_unknown_at_once(desk: Desk, handler: str) -> None:
+def test_a_handler_without_a_check_yields_unknown(desk: Desk, handler: str) -> None:
     outcome = desk.ask(handler)
     assert outcome.status is Status.UNKNOWN_HANDLER
     assert outcome.checked == (Answer.UNKNOWN, f"no check is loaded for handler {handler!r}")
@@ -207,7 +207,7 @@ def test_a_check_cannot_be_submitted_as_a_task(desk: Desk) -> None:
     assert (outcome.status, outcome.checked) == (Status.UNKNOWN_HANDLER, None)
 
 
-def test_a_question_is_withdrawn_and_its_task_runs_under_the_same_number(desk: Desk, tmp_path: Path) -> None:
+def test_a_cancelled_check_frees_its_sequence_number_for_the_task(desk: Desk, tmp_path: Path) -> None:
     task = desk.task("slow", "waits", str(tmp_path / "asked"))
     desk.executor.check([task])
     await_file(tmp_path / "asked")
@@ -219,7 +219,7 @@ def test_a_question_is_withdrawn_and_its_task_runs_under_the_same_number(desk: D
     assert (ran.status, ran.checked) == (Status.DONE, None)
 
 
-def test_checks_are_learnt_apart_and_count_as_no_tasks(desk: Desk) -> None:
+def test_checks_are_measured_separately_and_not_counted_as_tasks(desk: Desk) -> None:
     before = desk.executor.statistics()
     questions = [desk.task("plain", "yes") for _ in range(200)]
     runs = [desk.task("plain", "yes") for _ in range(100)]
@@ -234,7 +234,7 @@ def test_checks_are_learnt_apart_and_count_as_no_tasks(desk: Desk) -> None:
     assert after.handlers["check of plain"].count >= 200
 
 
-def test_questions_that_were_not_asked_come_back_at_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stop_returns_unstarted_checks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "stopped_checked_handlers.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(str(tmp_path))
     desk = Desk("stopped_checked_handlers")

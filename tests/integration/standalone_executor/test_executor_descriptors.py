@@ -1,4 +1,4 @@
-"""An executor whose process can open nothing more, for a while: it goes on, and afterwards all is as before."""
+"""An executor keeps working while its process is temporarily out of file descriptors."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ supervisor.close()
 
 
 @pytest.mark.parametrize("program", [GOES_ON, HEARS_THE_END], ids=["it goes on", "it hears the end of a process"])
-def test_an_executor_without_free_descriptors(program: str, tmp_path: Path) -> None:
+def test_executor_survives_running_out_of_file_descriptors(program: str, tmp_path: Path) -> None:
     ended = subprocess.run(
         [sys.executable, "-c", PREFACE + program], cwd=tmp_path, capture_output=True, text=True, timeout=50, check=False
     )
