@@ -90,7 +90,7 @@ __all__ = [
     "make_worker_certificate",
 ]
 
-_LATE = {
+_LAZY_MODULES = {
     "BindAnswer": "quorate.consensus.operations",
     "CancelAnswer": "quorate.consensus.operations",
     "CancelKind": "quorate.consensus.ledger.marks",
@@ -129,10 +129,10 @@ _LATE = {
 
 def __getattr__(name: str) -> Any:
     """Import a public name on first use (PEP 562)."""
-    if name not in _LATE:
+    if name not in _LAZY_MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(_LATE[name]), name)
-    return found
+    value = globals()[name] = getattr(import_module(_LAZY_MODULES[name]), name)
+    return value
 
 
 if __name__ == "consensus":  # a checkout's folder, found by its old name

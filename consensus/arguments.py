@@ -49,7 +49,9 @@ def member(name: str, kind: type[Member], value: object) -> Member:
     try:
         return kind(value)
     except ValueError:
-        choices = (one.value if isinstance(one.value, str) else f"{kind.__name__}.{one.name}" for one in kind)
+        choices = (
+            choice.value if isinstance(choice.value, str) else f"{kind.__name__}.{choice.name}" for choice in kind
+        )
         reject(name, f"one of {', '.join(choices)}", value)
 
 
@@ -70,42 +72,42 @@ def sequence(name: str, values: Iterable[Any]) -> Sequence[Any]:
 
 
 def keys(values: Iterable[int]) -> Sequence[int]:
-    found = sequence("keys", values)
-    if not isinstance(found, range) and set(map(type, found)) != {int}:
-        for key in found:
+    checked = sequence("keys", values)
+    if not isinstance(checked, range) and set(map(type, checked)) != {int}:
+        for key in checked:
             integer("each key", key)
-    return found
+    return checked
 
 
 def pairs(values: Iterable[Any]) -> Sequence[tuple[int, int]]:
-    found = sequence("pairs", values)
-    are_tuples = set(map(type, found)) == {tuple} and set(map(len, found)) == {2}
-    if are_tuples and set(map(type, chain.from_iterable(found))) == {int}:
-        return found
-    for pair in found:
+    checked = sequence("pairs", values)
+    are_tuples = set(map(type, checked)) == {tuple} and set(map(len, checked)) == {2}
+    if are_tuples and set(map(type, chain.from_iterable(checked))) == {int}:
+        return checked
+    for pair in checked:
         if not (isinstance(pair, (tuple, list)) and len(pair) == 2 and all(map(_is_integer, pair))):
             raise InvalidArgument(
                 f"expected (key, attempt) pairs of integers, such as [(5, 0)], but one item is {reprlib.repr(pair)}"
             )
-    return [(key, attempt) for key, attempt in found]
+    return [(key, attempt) for key, attempt in checked]
 
 
 def keys_or_pairs(values: Iterable[Any]) -> Sequence[Any]:
-    found = sequence("keys", values)
-    return pairs(found) if found and isinstance(found[0], (tuple, list)) else keys(found)
+    checked = sequence("keys", values)
+    return pairs(checked) if checked and isinstance(checked[0], (tuple, list)) else keys(checked)
 
 
 def bounds(ranges: Iterable[range]) -> list[int]:
     """Return `[start, stop, start, stop, ...]` of the ranges that are not empty."""
-    found: list[int] = []
+    checked: list[int] = []
     for part in sequence("keys", ranges):
         if not isinstance(part, range) or part.step != 1:
             reject("each item of keys", "a range with step 1", part)
         if part:
-            if part.start < (found[-1] if found else 0):
+            if part.start < (checked[-1] if checked else 0):
                 reject("the ranges of keys", "ascending, not overlapping and not negative", part)
-            found += (part.start, part.stop)
-    return found
+            checked += (part.start, part.stop)
+    return checked
 
 
 def _is_integer(value: object) -> bool:

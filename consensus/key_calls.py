@@ -59,7 +59,7 @@ class KeyCalls:
 
     def claim_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[ClaimAnswer]]:
         """Claim keys without blocking, and return a future. See `KeyService.claim`."""
-        return self._all(operations.claim, arguments.pairs(pairs), timeout_s)
+        return self._start_all(operations.claim, arguments.pairs(pairs), timeout_s)
 
     def claim(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[ClaimAnswer]:
         """Claim the exclusive right to run each key.
@@ -129,7 +129,7 @@ class KeyCalls:
 
     def release_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
         """Give up claims without blocking, and return a future. See `KeyService.release`."""
-        return self._all(operations.release, arguments.pairs(pairs), timeout_s)
+        return self._start_all(operations.release, arguments.pairs(pairs), timeout_s)
 
     def release(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
         """Give up claims on keys that were not run, so that any node can claim them again.
@@ -152,7 +152,7 @@ class KeyCalls:
 
     def fail_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:
         """Record failed attempts without blocking, and return a future. See `KeyService.fail`."""
-        return self._all(operations.fail, arguments.pairs(pairs), timeout_s)
+        return self._start_all(operations.fail, arguments.pairs(pairs), timeout_s)
 
     def fail(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> list[bool]:
         """Record that claimed attempts failed. The next attempt is claimed with `(key, attempt)`.
@@ -177,7 +177,7 @@ class KeyCalls:
 
     def doubt_future(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> Future[list[int]]:
         """Put claimed keys in doubt without blocking, and return a future. See `KeyService.doubt`."""
-        return self._all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
+        return self._start_all(lambda part: operations.doubt(part, why), arguments.keys(keys), timeout_s)
 
     def doubt(self, keys: Sequence[int], why: str, *, timeout_s: float = TIMEOUT_S) -> list[int]:
         """Put claimed keys in doubt, because it is unknown whether an earlier attempt had its effect.
@@ -205,7 +205,7 @@ class KeyCalls:
         self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S
     ) -> Future[list[int]]:
         """Resolve keys in doubt without blocking, and return a future. See `KeyService.resolve`."""
-        return self._all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
+        return self._start_all(lambda part: operations.resolve(part, decision), arguments.keys(keys), timeout_s)
 
     def resolve(self, keys: Sequence[int], decision: Decision, *, timeout_s: float = TIMEOUT_S) -> list[int]:
         """Record an operator's decision about keys in doubt.
@@ -304,7 +304,7 @@ class KeyCalls:
 
     def cancel_future(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> Future[list[CancelAnswer]]:
         """Cancel keys without blocking, and return a future. See `KeyService.cancel`."""
-        return self._all(operations.cancel, arguments.keys(keys), timeout_s)
+        return self._start_all(operations.cancel, arguments.keys(keys), timeout_s)
 
     def cancel(self, keys: Sequence[int], *, timeout_s: float = TIMEOUT_S) -> list[CancelAnswer]:
         """Mark keys as executed with the outcome `CANCELLED`, unless they are claimed or already executed.
@@ -447,20 +447,20 @@ class KeyCalls:
     def _ask_all(
         self, operation: Callable[[Sequence[Key]], Operation[list[Item]]], keys: Sequence[Key], timeout_s: float
     ) -> list[Item]:
-        return self._calls.ask_all([operation(part) for part in _cut(keys)], timeout_s)
+        return self._calls.ask_all([operation(part) for part in _split_keys(keys)], timeout_s)
 
-    def _all(
+    def _start_all(
         self, operation: Callable[[Sequence[Key]], Operation[list[Item]]], keys: Sequence[Key], timeout_s: float
     ) -> Future[list[Item]]:
-        return self._calls.start_all([operation(part) for part in _cut(keys)], timeout_s)
+        return self._calls.start_all([operation(part) for part in _split_keys(keys)], timeout_s)
 
 
 def _execute_parts(
     keys: Sequence[int] | Sequence[Pair], outcome: Outcome | str
 ) -> list[Operation[list[ExecuteAnswer]]]:
-    ended = arguments.member("outcome", Outcome, outcome)
-    return [operations.execute(part, ended) for part in _cut(arguments.keys_or_pairs(keys))]
+    checked_outcome = arguments.member("outcome", Outcome, outcome)
+    return [operations.execute(part, checked_outcome) for part in _split_keys(arguments.keys_or_pairs(keys))]
 
 
-def _cut(keys: Sequence[Key]) -> list[Sequence[Key]]:
+def _split_keys(keys: Sequence[Key]) -> list[Sequence[Key]]:
     return [keys[start : start + OPERATION_KEYS_MAX] for start in range(0, len(keys), OPERATION_KEYS_MAX)]

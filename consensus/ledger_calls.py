@@ -111,13 +111,14 @@ class LedgerCalls:
     def join(
         self, operations: Sequence[Operation[list[Item]]], parts: Sequence[Future[list[Item]]]
     ) -> Future[list[Item]]:
+        """Return a future that ends when all `parts` have, with their answers concatenated in order."""
         joined: Future[list[Item]] = Future()
         open_parts = itertools.count(len(parts) - 1, -1)  # `next` is atomic
 
         def part_done(_: Future[list[Item]]) -> None:
             if next(open_parts) > 0 or not joined.set_running_or_notify_cancel():
                 return
-            error = self._verdict(operations, parts)
+            error = self._combined_error(operations, parts)
             if error is not None:
                 joined.set_exception(error)
             else:
@@ -142,16 +143,17 @@ class LedgerCalls:
             return future
         return repeat(call_id, timeout_s)
 
-    def _verdict(
+    def _combined_error(
         self, operations: Sequence[Operation[list[Item]]], parts: Sequence[Future[list[Item]]]
     ) -> BaseException | None:
+        """Return the error of a call whose parts have all ended, or `None` if they all succeeded."""
         errors = [part.exception() for part in parts]
         failed = [error for error in errors if error is not None]
         if not failed:
             return None
-        odd = next((error for error in failed if not isinstance(error, (Refused, OutcomeUnknown))), None)
-        if odd is not None:
-            return odd
+        unexpected = next((error for error in failed if not isinstance(error, (Refused, OutcomeUnknown))), None)
+        if unexpected is not None:
+            return unexpected
         if len(failed) == len(parts) and all(isinstance(error, Refused) for error in failed):
             return failed[0]
         call_id = None
@@ -165,16 +167,16 @@ class LedgerCalls:
     def _repeat_parts(
         self, operations: Sequence[Operation[list[Item]]], parts: Sequence[Future[list[Item]]], timeout_s: float
     ) -> Future[list[Item]]:
-        again: list[Future[list[Item]]] = []
+        repeated_parts: list[Future[list[Item]]] = []
         for operation, part in zip(operations, parts, strict=True):
             match part.exception():
                 case None:
-                    again.append(part)
+                    repeated_parts.append(part)
                 case OutcomeUnknown(call_id=str(part_id)):
-                    again.append(self.start(operation, timeout_s, part_id))
+                    repeated_parts.append(self.start(operation, timeout_s, part_id))
                 case _:  # refused, so it had no effect and is sent as a new call
-                    again.append(self.start(operation, timeout_s))
-        return self.join(operations, again)
+                    repeated_parts.append(self.start(operation, timeout_s))
+        return self.join(operations, repeated_parts)
 
     def _remember_single(self, operation: Operation[Any], error: ConsensusError) -> None:
         if isinstance(error, OutcomeUnknown) and error.call_id is not None:

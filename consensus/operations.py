@@ -28,7 +28,7 @@ from quorate.consensus.replica.command_batch import MergeableCommand
 
 Answer = TypeVar("Answer")
 OPERATION_KEYS_MAX = 4096  # a (key, attempt) pair takes at most 14 bytes, and an entry holds 60,000
-FEW = 8  # up to this many numbers, the encoded size is estimated instead of measured
+ESTIMATED_NUMBERS_MAX = 8  # up to this many numbers, the encoded size is estimated instead of measured
 SHARED_PAIRS_MAX = 64  # a call with more pairs is not merged with other calls
 FOREIGN_BYTES_MAX = 50_000  # limit for a custom table's command; an entry holds 60,000 bytes
 COMMAND_BYTES = 64  # generous estimate for the opcode, session, outcome and framing
@@ -129,11 +129,13 @@ class CancelAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation(Generic[Answer]):
+    """A call that is ready to be sent: how to build its command and how to decode the answer."""
+
     command: Callable[[int], list[Any]]  # builds the ledger command from the session number
     read: Callable[[Any], Answer]  # converts the ledger's raw answer to the caller's result
     size_bytes: int = 32  # upper estimate of the encoded command
     needs_session: bool = False
-    alone: bool = False
+    alone: bool = False  # needs a log entry of its own, as a membership change does
     urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opcode: int = 0  # set for commands that version 0.1 lacks, which are refused until all members support them
@@ -187,19 +189,19 @@ def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
 
 def release(pairs: Sequence[Pair]) -> Operation[list[bool]]:
     """Release `(key, attempt)` claims that were not run. An answer is true if this session held the claim."""
-    return _ending(Opcode.RELEASE, pairs)
+    return _end_claims(Opcode.RELEASE, pairs)
 
 
 def fail(pairs: Sequence[Pair]) -> Operation[list[bool]]:
     """End `(key, attempt)` claims whose retry record is stored. An answer is true if this session held the claim."""
-    return _ending(Opcode.FAIL, pairs)
+    return _end_claims(Opcode.FAIL, pairs)
 
 
-def _ending(opcode: Opcode, pairs: Sequence[Pair]) -> Operation[list[bool]]:
+def _end_claims(opcode: Opcode, pairs: Sequence[Pair]) -> Operation[list[bool]]:
     flat = _pairs(pairs)
     return Operation(
         command=lambda session: [opcode, session, flat],
-        read=lambda raw: _in_order([key for key, _ in pairs], [bool(own) for own in raw]),
+        read=lambda raw: _in_order([key for key, _ in pairs], [bool(was_held) for was_held in raw]),
         size_bytes=_size_bytes(flat),
         needs_session=True,
         mergeable=_mergeable(opcode, pairs, stride=1),
@@ -210,7 +212,7 @@ def execute(
     keys: Sequence[int] | Sequence[Pair], outcome: Outcome | str = Outcome.DONE
 ) -> Operation[list[ExecuteAnswer]]:
     """Mark keys, or `(key, attempt)` pairs of claimed keys, as executed. An invalid outcome raises `ValueError`."""
-    ended = str(arguments.member("outcome", Outcome, outcome))
+    outcome_name = str(arguments.member("outcome", Outcome, outcome))
     if keys and isinstance(keys[0], tuple):
         pairs: Sequence[Pair] = keys  # type: ignore[assignment]
         opcode, flat, plain = Opcode.EXECUTE_CLAIMED, _pairs(pairs), [key for key, _ in pairs]
@@ -222,20 +224,22 @@ def execute(
         if not any(raw):
             return [ExecuteAnswer.NEW] * len(plain)
         kinds = (ExecuteAnswer.LATE, ExecuteAnswer.ALREADY, ExecuteAnswer.OVERTAKEN)
-        special = {key: kind for kind, runs in zip(kinds, raw, strict=True) for run in decode_runs(runs) for key in run}
-        return [special.get(key, ExecuteAnswer.NEW) for key in plain]
+        not_new = {key: kind for kind, runs in zip(kinds, raw, strict=True) for run in decode_runs(runs) for key in run}
+        return [not_new.get(key, ExecuteAnswer.NEW) for key in plain]
 
-    return Operation(command=lambda session: [opcode, session, ended, flat], read=read, size_bytes=_size_bytes(flat))
+    return Operation(
+        command=lambda session: [opcode, session, outcome_name, flat], read=read, size_bytes=_size_bytes(flat)
+    )
 
 
 def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
     """Put this session's claims in doubt. The answer lists the affected keys. A long `why` is truncated."""
     flat = _runs(keys)
-    short = arguments.text("why", why)[:WHY_CHARACTERS_MAX]
+    truncated = arguments.text("why", why)[:WHY_CHARACTERS_MAX]
     return Operation(
-        command=lambda session: [Opcode.DOUBT, session, short, flat],
-        read=_listed,
-        size_bytes=_size_bytes(flat) + 4 * len(short),
+        command=lambda session: [Opcode.DOUBT, session, truncated, flat],
+        read=_keys_of_runs,
+        size_bytes=_size_bytes(flat) + 4 * len(truncated),
         needs_session=True,
     )
 
@@ -243,7 +247,9 @@ def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
 def resolve(keys: Iterable[int], decision: Decision) -> Operation[list[int]]:
     """Apply an operator's decision to keys in doubt. The answer lists the keys that were in doubt."""
     flat, decision = _runs(keys), arguments.member("decision", Decision, decision)
-    return Operation(command=lambda _: [Opcode.RESOLVE, decision, flat], read=_listed, size_bytes=_size_bytes(flat))
+    return Operation(
+        command=lambda _: [Opcode.RESOLVE, decision, flat], read=_keys_of_runs, size_bytes=_size_bytes(flat)
+    )
 
 
 def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
@@ -374,7 +380,7 @@ def _check_count(count: int, flat: list[int]) -> None:
 
 
 def _size_bytes(flat: list[int]) -> int:
-    if len(flat) <= FEW:
+    if len(flat) <= ESTIMATED_NUMBERS_MAX:
         return COMMAND_BYTES + 9 * len(flat)
     return COMMAND_BYTES + len(msgpack.packb(flat))
 
@@ -390,5 +396,5 @@ def _in_order(keys: list[int] | Sequence[int], answers: list[Answer]) -> list[An
     return [by_key[key] for key in keys]
 
 
-def _listed(runs: list[int]) -> list[int]:
+def _keys_of_runs(runs: list[int]) -> list[int]:
     return [key for run in decode_runs(runs) for key in run]

@@ -170,7 +170,7 @@ class StoredLedger:
         self.cluster, self.node, self.members = header.cluster, header.node, snapshot.head.members
         self._ledger.load(snapshot.sections)
         self._before, self._last = snapshot.head.before, snapshot.head.last
-        self._note_times([self._before, self._last])
+        self._advance_time([self._before, self._last])
 
     def _read_directory(self, path: Path) -> None:
         with tempfile.TemporaryDirectory(prefix="quorate-ledger-") as folder:
@@ -193,7 +193,7 @@ class StoredLedger:
                 align(storage.journal, start)
                 if start is not None:
                     self._ledger.load(start.sections)
-                applied = 0 if start is None else start.head.last[1]
+                applied = 0 if start is None else start.head.index
                 entries = storage.journal[:]
                 if len(entries) < 2:
                     raise DataDirectoryError(f"{path} holds no ledger yet: its node has never had a leader")
@@ -202,11 +202,11 @@ class StoredLedger:
                         self._ledger.apply(data, term)
                 self.members = group_log(storage.journal, storage.founders, start).current
                 self._before, self._last = entries[-2:]
-                self._note_times(entries[-1000:])
+                self._advance_time(entries[-1000:])
             finally:
                 storage.journal._destroy()
 
-    def _note_times(self, entries: Sequence[LogEntry]) -> None:
+    def _advance_time(self, entries: Sequence[LogEntry]) -> None:
         """Advance `time_ms` to the latest time in any of the entries, since the proposers' clocks may disagree."""
         for command, _, _ in entries:
             if (data := _entry_bytes(command)) is not None:

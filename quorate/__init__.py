@@ -146,8 +146,8 @@ def __getattr__(name: str) -> "Any":
     elif name == "checks":
         found = import_module("quorate.executor.checks")
     elif name in __all__:
-        rooms = (import_module(f"quorate.{room}") for room in ("executor", "cluster", "consensus"))
-        found = next(getattr(room, name) for room in rooms if name in room.__all__)
+        packages = (import_module(f"quorate.{package}") for package in ("executor", "cluster", "consensus"))
+        found = next(getattr(package, name) for package in packages if name in package.__all__)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     globals()[name] = found

@@ -25,10 +25,10 @@ class OldPackage(ModuleType):
     """Forwards attribute access to the real package. Its path is empty, or Python would load the files twice."""
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(import_module(_today(self.__name__)), name)
+        return getattr(import_module(_current_name(self.__name__)), name)
 
     def __dir__(self) -> list[str]:
-        return dir(import_module(_today(self.__name__)))
+        return dir(import_module(_current_name(self.__name__)))
 
 
 class Loader:
@@ -37,11 +37,11 @@ class Loader:
 
     def exec_module(self, module: ModuleType) -> None:
         if not isinstance(module, OldPackage):
-            sys.modules[module.__name__] = import_module(_today(module.__name__))
+            sys.modules[module.__name__] = import_module(_current_name(module.__name__))
 
     def get_code(self, name: str) -> CodeType | None:
         """Return the real module's code, which `python -m` needs."""
-        real = util.find_spec(_today(name))
+        real = util.find_spec(_current_name(name))
         return None if real is None else real.loader.get_code(real.name)  # type: ignore[union-attr]
 
 
@@ -60,7 +60,7 @@ def find_spec(name: str) -> ModuleSpec | None:
     if rest and not isinstance(sys.modules.get(package), OldPackage):
         return None  # a submodule of an unrelated package
     try:
-        real = util.find_spec(_today(name))
+        real = util.find_spec(_current_name(name))
     except ModuleNotFoundError:
         return None
     return real and ModuleSpec(name, Loader(), is_package=real.submodule_search_locations is not None)  # type: ignore[arg-type]
@@ -74,5 +74,5 @@ def stand_in(name: str) -> None:
     package.__path__ = []
 
 
-def _today(name: str) -> str:
+def _current_name(name: str) -> str:
     return MOVED.get(name, f"quorate.{name}")

@@ -44,7 +44,7 @@ class Bindings:
     def __init__(self, blocks: Blocks, executed: Executed) -> None:
         self._blocks, self._executed = blocks, executed
         self._values: PackedMap[str] = PackedMap()
-        self._sweep_at = 0
+        self._sweep_shard = 0
 
     def __len__(self) -> int:
         return len(self._values)
@@ -72,39 +72,39 @@ class Bindings:
             case _:
                 raise CommandRefused(f"malformed bind: a value has at most {VALUE_CHARACTERS_MAX} characters")
 
-    def _bind(self, value: str, wanted: Binding, now_ms: int) -> list[Any]:
+    def _bind(self, value: str, requested: Binding, now_ms: int) -> list[Any]:
         self._sweep(now_ms)
-        found = self.get(value)
-        if found is None or self._over(found, now_ms):
-            found = wanted
-            self._values.put(value, list(found))
-        return [found.key, found.confirmed]
+        binding = self.get(value)
+        if binding is None or self._has_expired(binding, now_ms):
+            binding = requested
+            self._values.put(value, list(binding))
+        return [binding.key, binding.confirmed]
 
     def _confirm(self, value: str, key: int) -> bool:
-        found = self.get(value)
-        if found is None or found.key != key:
+        binding = self.get(value)
+        if binding is None or binding.key != key:
             return False  # the binding has ended, and a newer one for another key must not be confirmed
-        if not found.confirmed:
-            self._values.put(value, list(found._replace(confirmed=True)))
+        if not binding.confirmed:
+            self._values.put(value, list(binding._replace(confirmed=True)))
         return True
 
     def _unbind(self, value: str) -> list[Any]:
-        found = self.get(value)
-        if found is None:
+        binding = self.get(value)
+        if binding is None:
             return [0, True]
-        is_free = found.key in self._executed
+        is_free = binding.key in self._executed
         if is_free:
             self._values.remove(value)
-        return [found.key, is_free]
+        return [binding.key, is_free]
 
-    def _over(self, binding: Binding, now_ms: int) -> bool:
+    def _has_expired(self, binding: Binding, now_ms: int) -> bool:
         return binding.until_ms <= now_ms and binding.key in self._executed
 
     def _sweep(self, now_ms: int) -> None:
-        for value, packed in self._values.shard(self._sweep_at).items():
-            if self._over(Binding(*packed), now_ms):
+        for value, packed in self._values.shard(self._sweep_shard).items():
+            if self._has_expired(Binding(*packed), now_ms):
                 self._values.remove(value)
-        self._sweep_at = (self._sweep_at + 1) % SHARDS
+        self._sweep_shard = (self._sweep_shard + 1) % SHARDS
 
     def forget(self, value: str) -> None:
         """Remove a binding outside the log. Use this only on an offline ledger that no node replicates."""
@@ -112,10 +112,10 @@ class Bindings:
             self._values.remove(value)
 
     def freeze(self) -> Iterator[bytes]:
-        sweep_at = bytes(msgpack.packb(self._sweep_at))
+        sweep_shard = bytes(msgpack.packb(self._sweep_shard))
         values = self._values.freeze()
-        return (piece for part in ([sweep_at], values) for piece in part)
+        return (piece for part in ([sweep_shard], values) for piece in part)
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
-        self._sweep_at = msgpack.unpackb(pieces[0])
+        self._sweep_shard = msgpack.unpackb(pieces[0])
         self._values.load(pieces[1:])

@@ -1,8 +1,9 @@
 """The ledger's entry for one claimed key, and the rules that decide who may run the key next.
 
-A task record has a field `after`, the failed attempt that produced it. An entry holds the `after` of the claimed
-record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has the decision table
-that `judge` implements. Besides being held or ended, an entry can be:
+A key identifies a task, and a claim gives one node's session the right to run it. Each Kafka record of a task has a
+field `after`: the number of the failed attempt that the record retries, or 0 for a first run. An entry holds the
+`after` of the claimed record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has
+the decision table that `judge` implements. Besides being held or ended, an entry can be:
 
 - *Released*: the claim was given up without a run. The entry remains so that its attempt number is never granted to a
   second session. The next claim of the record gets `GO`, or `RECOVER` if an earlier attempt may have run (`disturbed`).
@@ -22,8 +23,9 @@ from typing import NamedTuple
 from quorate.consensus.ledger.packed_rows import Change, Row
 
 FLAG_BITS = 4  # the bits below the session number: two for the state, and one each for `disturbed` and `resolved`
-FLAGS = (1 << FLAG_BITS) - 1  # all clear means held (by an open or closed session), not disturbed and not resolved
-ATTEMPT_BITS = 0xFFFF_FFFF
+FLAGS_MASK = (1 << FLAG_BITS) - 1  # all clear means held (by an open or closed session), not disturbed and not resolved
+STATE_MASK, DISTURBED_FLAG, RESOLVED_FLAG = 3, 4, 8
+ATTEMPT_MASK = 0xFFFF_FFFF  # the attempt is in the low 32 bits of its number, and `after` in the high ones
 
 
 class ClaimKind(enum.IntEnum):
@@ -103,8 +105,8 @@ class Claim(NamedTuple):
 
     def change(self) -> Change:
         """Return the claim in the packed form that the ledger stores. For internal use."""
-        lower = self.state | (4 if self.disturbed else 0) | (8 if self.resolved else 0)
-        return self.key, (self.after << 32 | self.attempt, self.session << FLAG_BITS | lower)
+        flags = self.state | (DISTURBED_FLAG if self.disturbed else 0) | (RESOLVED_FLAG if self.resolved else 0)
+        return self.key, (self.after << 32 | self.attempt, self.session << FLAG_BITS | flags)
 
     def standing(self) -> bool:
         """Return whether the claim counts toward its session, that is, whether it is held or in doubt."""
@@ -123,10 +125,17 @@ class Doubt(NamedTuple):
     at_ms: int
 
 
-def unpacked(key: int, row: Row) -> Claim:
-    word, lower = row
+def unpack_claim(key: int, row: Row) -> Claim:
+    """Decode the row that `Claim.change` packed."""
+    after_and_attempt, session_and_flags = row
     return Claim(
-        key, word >> 32, word & 0xFFFFFFFF, lower >> FLAG_BITS, ClaimState(lower & 3), bool(lower & 4), bool(lower & 8)
+        key,
+        after_and_attempt >> 32,
+        after_and_attempt & ATTEMPT_MASK,
+        session_and_flags >> FLAG_BITS,
+        ClaimState(session_and_flags & STATE_MASK),
+        bool(session_and_flags & DISTURBED_FLAG),
+        bool(session_and_flags & RESOLVED_FLAG),
     )
 
 

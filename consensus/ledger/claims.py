@@ -1,4 +1,8 @@
-"""The table of claims and the commands that change it. `claim.py` describes a single entry."""
+"""The ledger's table of claims, and its commands: claim, release, fail, doubt and resolve.
+
+A claim gives one node's session the right to run a task. `claim.py` describes a single entry and its packed form, a row
+of two integers. `claim_rows.py` stores the rows. `marks.py` removes an entry when its key is marked as executed.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ import msgpack
 from quorate.consensus.ledger.blocks import FIRST_KEY, Blocks
 from quorate.consensus.ledger.claim import (
     FLAG_BITS,
-    FLAGS,
+    FLAGS_MASK,
     TAKEN,
     Claim,
     ClaimKind,
@@ -19,7 +23,7 @@ from quorate.consensus.ledger.claim import (
     Decision,
     Doubt,
     judge,
-    unpacked,
+    unpack_claim,
 )
 from quorate.consensus.ledger.claim_rows import ClaimRows
 from quorate.consensus.ledger.commands import (
@@ -64,23 +68,27 @@ class Claims:
 
     def get(self, key: int) -> Claim | None:
         row = self._rows.get(key)
-        return None if row is None else unpacked(key, row)
+        return None if row is None else unpack_claim(key, row)
 
     def read(self, keys: Sequence[int]) -> list[Claim | None]:
         """Return the claim on each key, or `None`."""
         rows = self._rows.read(keys)
-        return [None if row is None else unpacked(key, row) for key, row in zip(keys, rows, strict=True)]
+        return [None if row is None else unpack_claim(key, row) for key, row in zip(keys, rows, strict=True)]
 
     def all(self) -> Iterator[Claim]:
-        return (unpacked(key, (word, lower)) for key, word, lower in self._rows.rows())
+        return (unpack_claim(key, (attempts, session_flags)) for key, attempts, session_flags in self._rows.rows())
 
     def of(self, session: int) -> list[Claim]:
         """Return the claims that an open or closed session holds or has put in doubt."""
-        own = (unpacked(key, (word, lower)) for key, word, lower in self._rows.rows() if lower >> FLAG_BITS == session)
-        return [claim for claim in own if claim.standing()]
+        claims = (
+            unpack_claim(key, (attempts, session_flags))
+            for key, attempts, session_flags in self._rows.rows()
+            if session_flags >> FLAG_BITS == session
+        )
+        return [claim for claim in claims if claim.standing()]
 
     def in_doubt(self) -> dict[int, Doubt]:
-        return {key: Doubt(*told) for key, told in self._doubts.items()}
+        return {key: Doubt(*fields) for key, fields in self._doubts.items()}
 
     def in_doubt_count(self) -> int:
         return len(self._doubts)
@@ -108,20 +116,21 @@ class Claims:
 
     def finish(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
         """Remove these rows, sorted by key, after their keys have been marked. Return the claims that had a flag set."""
-        held: dict[int, int] = {}
-        more: list[Claim] = []
+        ended_by_session: dict[int, int] = {}
+        flagged: list[Claim] = []
         for key, row in rows:
-            if row[1] & FLAGS:
-                more.append(unpacked(key, row))
+            _, session_flags = row
+            if session_flags & FLAGS_MASK:
+                flagged.append(unpack_claim(key, row))
             else:
-                session = row[1] >> FLAG_BITS
-                held[session] = held.get(session, 0) + 1
+                session = session_flags >> FLAG_BITS
+                ended_by_session[session] = ended_by_session.get(session, 0) + 1
         self._rows.change([(key, None) for key, _ in rows])
-        for session, ended in held.items():
+        for session, ended in ended_by_session.items():
             self._sessions.count_claims(session, -ended)
-        for claim in more:
+        for claim in flagged:
             self._end(claim)
-        return more
+        return flagged
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
         """Return those of `keys` that this open session first claimed in a batch. End them with `finish_first`."""
@@ -133,9 +142,11 @@ class Claims:
         self._sessions.count_claims(session, -count(keys))
 
     def pairs(self, raw: Any) -> Pairs:
+        """Decode a command's `(key, number)` pairs, and refuse keys that were never reserved."""
         return parse_pairs(raw, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=COMMAND_KEYS_MAX)
 
     def runs(self, raw: Any, *, keys_max: int = COMMAND_KEYS_MAX) -> list[int]:
+        """Decode a command's ranges of keys as `[first, stop, ...]`, and refuse keys that were never reserved."""
         return parse_runs(raw, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
 
     def apply(self, command: list[Any], context: Context) -> Any:
@@ -159,16 +170,17 @@ class Claims:
                 raise CommandRefused("malformed claim command")
 
     def _claim_first(self, session: int, keys: Keys) -> bool:
-        """Grant a batch of first claims together. Return false and change nothing if the keys must be judged singly."""
+        """Grant a batch of first claims together. Return false and change nothing if any key is not new."""
         if self._executed.already(keys) or not self._rows.claim_first(session, keys):
             return False
         self._sessions.count_claims(session, count(keys))
         return True
 
     def _claim_all(self, session: int, keys: Sequence[int], afters: Sequence[int]) -> list[int]:
+        """Decide each claim, and return `[kind, attempt, session]` for every key as one flat list."""
         answers: list[int] = []
         changes: list[Change] = []
-        left: list[int] = []  # closed sessions whose claims are taken over
+        previous_sessions: list[int] = []  # closed sessions whose claims are taken over
         executed = self._executed.among(keys)
         for key, after, row in zip(keys, afters, self._rows.get_all(keys), strict=True):
             if key in executed:
@@ -180,7 +192,7 @@ class Claims:
                 kind = ClaimKind.GO
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
-                entry = unpacked(key, row)
+                entry = unpack_claim(key, row)
                 kind = judge(entry, after, self._sessions.open(entry.session))
                 if kind not in TAKEN:
                     answers += (kind, entry.attempt, entry.session)
@@ -196,14 +208,14 @@ class Claims:
                     resolved=kind is ClaimKind.RESOLVED,
                 ).change()
                 if entry.standing():
-                    left.append(entry.session)
+                    previous_sessions.append(entry.session)
             if attempt > ATTEMPT_MAX:
                 raise CommandRefused(f"key {key} has no attempt left")
             changes.append(change)
             answers += (kind, attempt, session)
         self._rows.change(changes)
         self._sessions.count_claims(session, len(changes))
-        for closed in left:
+        for closed in previous_sessions:
             self._sessions.count_claims(closed, -1)
         return answers
 
@@ -214,13 +226,13 @@ class Claims:
         changes: list[Change] = []
         for key, attempt in zip(*self.pairs(raw), strict=True):
             entry = self.get(key)
-            own = (
+            is_holder = (
                 entry is not None
                 and entry.state is ClaimState.HELD
                 and (entry.session, entry.attempt) == (session, attempt)
             )
-            answers.append(int(own))
-            if own:
+            answers.append(int(is_holder))
+            if is_holder:
                 assert entry is not None
                 changes.append(entry._replace(state=state).change())
         self._rows.change(changes)
@@ -228,11 +240,11 @@ class Claims:
         return answers
 
     def _doubt(self, session: int, doubt: Doubt, bounds: list[int]) -> list[int]:
-        own = [claim for claim in self.within(bounds) if claim.session == session and claim.standing()]
-        self._rows.change([claim._replace(state=ClaimState.IN_DOUBT).change() for claim in own])
-        for claim in own:
+        own_claims = [claim for claim in self.within(bounds) if claim.session == session and claim.standing()]
+        self._rows.change([claim._replace(state=ClaimState.IN_DOUBT).change() for claim in own_claims])
+        for claim in own_claims:
             self._doubts.put(claim.key, doubt)
-        return encode_runs(claim.key for claim in own)
+        return encode_runs(claim.key for claim in own_claims)
 
     def _resolve(self, decision: Decision, bounds: list[int]) -> list[int]:
         doubted = [claim for claim in self.within(bounds) if claim.state is ClaimState.IN_DOUBT]
@@ -272,7 +284,10 @@ class Claims:
 
     def _load_first_version(self, whys: Sequence[bytes]) -> None:
         """Convert from version 1, which had three flag bits and stored only the reason of a doubt."""
-        rows = [(key, (word, lower >> 3 << FLAG_BITS | lower & 7)) for key, word, lower in self._rows.rows()]
+        rows = [
+            (key, (attempts, session_flags >> 3 << FLAG_BITS | session_flags & 7))
+            for key, attempts, session_flags in self._rows.rows()
+        ]
         self._rows.change(rows)
         reasons: PackedMap[int] = PackedMap()
         reasons.load(whys)

@@ -35,7 +35,7 @@ class Outcome(enum.StrEnum):
     EXPIRED = "expired"
 
 
-OTHERS = tuple(outcome for outcome in Outcome if outcome is not Outcome.DONE)
+OTHER_OUTCOMES = tuple(outcome for outcome in Outcome if outcome is not Outcome.DONE)
 
 
 class Executed:
@@ -47,7 +47,7 @@ class Executed:
 
     def __init__(self) -> None:
         self._all = ShardedBitmap()
-        self._others: dict[Outcome, ShardedBitmap] = {outcome: ShardedBitmap() for outcome in OTHERS}
+        self._others: dict[Outcome, ShardedBitmap] = {outcome: ShardedBitmap() for outcome in OTHER_OUTCOMES}
 
     def __contains__(self, key: int) -> bool:
         return key in self._all
@@ -74,10 +74,10 @@ class Executed:
         Any thread may call this.
         """
         keys = split(bounds)
-        ended = self._all.common(keys)
-        others = {outcome: count(marked.common(ended)) for outcome, marked in self._others.items()}
-        done = count(ended) - sum(others.values())
-        return {Outcome.DONE: done, **others}, listed(without(keys, ended))
+        executed = self._all.common(keys)
+        others = {outcome: count(marked.common(executed)) for outcome, marked in self._others.items()}
+        done = count(executed) - sum(others.values())
+        return {Outcome.DONE: done, **others}, listed(without(keys, executed))
 
     def among(self, keys: Sequence[int]) -> set[int]:
         """Return the same result as `found`, by the cheapest method for this number of keys."""
@@ -86,15 +86,16 @@ class Executed:
         return self._all.found(keys)
 
     def already(self, keys: Keys) -> Keys:
+        """Return those of `keys` that have been executed, as bitmaps."""
         return self._all.common(keys)
 
     def mark(self, keys: Keys, outcome: Outcome) -> Keys:
         """Mark keys with this outcome. Return the keys that were already executed, which keep their outcome."""
         already = self._all.common(keys)
-        fresh = without(keys, already) if already else keys
+        new_keys = without(keys, already) if already else keys
         if outcome is not Outcome.DONE:
-            self._others[outcome].add(fresh)  # first, so that no concurrent reader sees the key as DONE
-        self._all.add(fresh)
+            self._others[outcome].add(new_keys)  # first, so that no concurrent reader sees the key as DONE
+        self._all.add(new_keys)
         return already
 
     def apply(self, command: list[Any], context: Origin) -> Any:

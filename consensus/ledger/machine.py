@@ -60,7 +60,7 @@ class LedgerMachine:
         self.members = Members()
         self.shares = Shares(self.sessions)
         self.hash = bytes(HASH_BYTES)
-        own: list[Table] = [
+        built_in: list[Table] = [
             self.sessions,
             self.blocks,
             self.executed,
@@ -70,15 +70,15 @@ class LedgerMachine:
             self.members,
             self.shares,
         ]
-        _check_foreign(own, tables)
-        self._tables = {table.name: table for table in (*own, *tables)}
+        _check_custom_tables(built_in, tables)
+        self._tables = {table.name: table for table in (*built_in, *tables)}
         self._by_opcode = {opcode: table for table in self._tables.values() for opcode in table.opcodes}
-        self._restricting: list[Any] = [table for table in tables if hasattr(table, "protocol_min")]
+        self._tables_with_protocol_min: list[Any] = [table for table in tables if hasattr(table, "protocol_min")]
 
     @property
     def protocol_min(self) -> int:
         """The oldest link protocol that the tables allow a peer to speak, or 0 if they allow any."""
-        return max([table.protocol_min for table in self._restricting], default=0)
+        return max([table.protocol_min for table in self._tables_with_protocol_min], default=0)
 
     def apply(self, data: bytes, term: int) -> Applied:
         """Apply one entry. A malformed entry changes only the hash, on every node. Only `NewerEntry` is raised."""
@@ -87,7 +87,7 @@ class LedgerMachine:
         except ValueError:
             entry = Entry(0, 0, 0, 0, [])
         answers, packed = self._answers(entry)
-        self._extend_hash(data, term, _without_sentences(answers, packed))
+        self._extend_hash(data, term, _without_messages(answers, packed))
         return Applied(entry.proposer, entry.seq, answers)
 
     def knows(self, proposer: int, seq: int) -> bool:
@@ -185,7 +185,7 @@ class LedgerMachine:
         self.hash = hashed.digest()
 
 
-def _without_sentences(answers: list[Any] | None, packed: bytes) -> bytes:
+def _without_messages(answers: list[Any] | None, packed: bytes) -> bytes:
     """Return the answers for the hash, without the messages of refusals, which may differ between versions."""
     if answers is None or not any(isinstance(answer, dict) for answer in answers):
         return packed
@@ -203,8 +203,8 @@ def _sections(head: bytes, tables: list[tuple[str, Iterator[bytes]]]) -> Iterato
     yield END, bytes(msgpack.packb(counts))
 
 
-def _check_foreign(own: list[Table], tables: Sequence[Table]) -> None:
-    names = {HEAD, END, *(table.name for table in own)}
+def _check_custom_tables(built_in: list[Table], tables: Sequence[Table]) -> None:
+    names = {HEAD, END, *(table.name for table in built_in)}
     opcodes: set[int] = set()
     for table in tables:
         if table.name in names or "." in table.name:

@@ -1,8 +1,9 @@
 """The commands that mark keys as executed, `execute` and `cancel`, and the list of possible double effects.
 
-A mark from a closed session is *late*. It is accepted unless the key has been claimed again since. In that case the
-mark is *overtaken*: the key stays unmarked, because the new holder's check decides, and the ledger records a possible
-double effect.
+A *mark* is the ledger's permanent record that a task has been executed. A mark from a closed session is *late*. It
+is accepted unless the key has been claimed again since. In that case the mark is *overtaken*: the key stays unmarked,
+because the new holder's check decides. The ledger then records a possible double effect, since the task may have run
+twice. An `execute` command is answered with three lists of keys: late, already executed and overtaken.
 
 A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
 must find one of the two.
@@ -18,7 +19,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.consensus.ledger.blocks import RESERVE_KEYS_MAX
-from quorate.consensus.ledger.claim import ATTEMPT_BITS, FLAG_BITS, Claim
+from quorate.consensus.ledger.claim import ATTEMPT_MASK, FLAG_BITS, Claim
 from quorate.consensus.ledger.claims import Claims
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_runs
 from quorate.consensus.ledger.executed import Executed, Outcome
@@ -66,6 +67,8 @@ class DoubleEffect(NamedTuple):
 
 
 class _Winner(NamedTuple):
+    """The claim whose mark was accepted for a key."""
+
     attempt: int
     session: int
 
@@ -105,17 +108,19 @@ class Marks:
         """Mark keys that come without an attempt number. This is the fast path, and it works on whole ranges."""
         late = not self._sessions.open(session)
         entries = self._claims.within(bounds)
-        taken = [entry for entry in entries if entry.session != session] if late else []
-        overtaken = [entry.key for entry in taken]
+        taken_over = [entry for entry in entries if entry.session != session] if late else []
+        overtaken = [entry.key for entry in taken_over]
         if overtaken:
-            bounds = _less(bounds, overtaken)
+            bounds = _ranges_without(bounds, overtaken)
             entries = [entry for entry in entries if entry.session == session]
         keys = split(bounds)
         already = self._executed.mark(keys, outcome)
         self._claims.drop(entries)
-        self._record([DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken])
-        fresh = without(keys, already) if late else {}
-        return [encode_runs(listed(fresh)), encode_runs(listed(already)), encode_runs(overtaken)]
+        self._record_double_effects(
+            [DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken_over]
+        )
+        newly_marked = without(keys, already) if late else {}
+        return [encode_runs(listed(newly_marked)), encode_runs(listed(already)), encode_runs(overtaken)]
 
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
@@ -126,20 +131,21 @@ class Marks:
             first = self._claims.first_claims(session, keys)
         if first:
             others = [key for key in keys if not has(first, key)] if count(first) < len(keys) else []
-            answer = self._execute_others(session, outcome, others, [1] * len(others), time_ms)
+            answer = self._execute_singly(session, outcome, others, [1] * len(others), time_ms)
             self._executed.mark(first, outcome)
             self._claims.finish_first(session, first)
             return answer
-        return self._execute_others(session, outcome, keys, attempts, time_ms)
+        return self._execute_singly(session, outcome, keys, attempts, time_ms)
 
-    def _execute_others(
+    def _execute_singly(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
     ) -> list[Any]:
+        """Mark claimed keys one by one. This handles every claim that is not in a bitmap of first claims."""
         if not keys:
             return [[], [], []]
         closed = not self._sessions.open(session)
         marked: list[tuple[int, Row]] = []
-        free: list[int] = []
+        unclaimed: list[int] = []
         late: list[int] = []
         already: list[int] = []
         overtaken: list[int] = []
@@ -153,25 +159,26 @@ class Marks:
                     doubles.append(DoubleEffect(key, session, attempt, winner.session, winner.attempt, time_ms))
                 continue
             if row is None:
-                free.append(key)
+                unclaimed.append(key)
                 if closed:
                     late.append(key)
                 continue
-            held, holder = row[0] & ATTEMPT_BITS, row[1] >> FLAG_BITS
-            if attempt > held:
+            after_and_attempt, session_and_flags = row
+            latest_attempt, holder = after_and_attempt & ATTEMPT_MASK, session_and_flags >> FLAG_BITS
+            if attempt > latest_attempt:
                 raise CommandRefused(f"attempt {attempt} of key {key} was never given out")
-            if attempt < held:
+            if attempt < latest_attempt:
                 overtaken.append(key)
-                doubles.append(DoubleEffect(key, session, attempt, holder, held, time_ms))
+                doubles.append(DoubleEffect(key, session, attempt, holder, latest_attempt, time_ms))
                 continue
             marked.append((key, row))
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
-        fresh = encode_runs([*free, *(key for key, _ in marked)])
-        self._executed.mark(split(list(accumulate(fresh))), outcome)
-        more = self._claims.finish(marked)
-        self._remember([entry for entry in more if entry.disturbed or entry.resolved])
-        self._record(doubles)
+        newly_marked = encode_runs([*unclaimed, *(key for key, _ in marked)])
+        self._executed.mark(split(list(accumulate(newly_marked))), outcome)
+        flagged = self._claims.finish(marked)
+        self._remember_winners([entry for entry in flagged if entry.disturbed or entry.resolved])
+        self._record_double_effects(doubles)
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
@@ -183,8 +190,8 @@ class Marks:
         for key in keys:
             entry = entries.get(key)
             if key in self._executed:
-                before = self._executed.outcome(key) is Outcome.CANCELLED
-                answers += (CancelKind.CANCELLED if before else CancelKind.TOO_LATE, 0)
+                was_cancelled = self._executed.outcome(key) is Outcome.CANCELLED
+                answers += (CancelKind.CANCELLED if was_cancelled else CancelKind.TOO_LATE, 0)
             elif entry is not None and entry.standing():
                 answers += (CancelKind.RUNNING, entry.session)
             else:
@@ -194,7 +201,7 @@ class Marks:
         self._claims.drop([entries[key] for key in cancelled if key in entries])
         return answers
 
-    def _record(self, doubles: list[DoubleEffect]) -> None:
+    def _record_double_effects(self, doubles: list[DoubleEffect]) -> None:
         for double in doubles:
             if double[:3] not in self._double_effects:  # a repeated call counts once
                 self.double_effect_count += 1
@@ -202,7 +209,7 @@ class Marks:
         while len(self._double_effects) > DOUBLE_EFFECTS_KEPT:
             del self._double_effects[next(iter(self._double_effects))]
 
-    def _remember(self, winners: list[Claim]) -> None:
+    def _remember_winners(self, winners: list[Claim]) -> None:
         for winner in winners:
             self._winners[winner.key] = _Winner(winner.attempt, winner.session)
         while len(self._winners) > WINNERS_KEPT:
@@ -226,17 +233,17 @@ def _outcome(name: str) -> Outcome:
         raise CommandRefused(f"outcome {name[:40]!r}: use one of {', '.join(Outcome)}") from None
 
 
-def _less(bounds: list[int], keys: list[int]) -> list[int]:
+def _ranges_without(bounds: list[int], keys: list[int]) -> list[int]:
     """Return the ranges in `bounds` without `keys`, which must be ascending and lie within those ranges."""
-    left: list[int] = []
+    remaining: list[int] = []
     rest = iter(keys)
     key = next(rest, None)
     for first, stop in zip(bounds[::2], bounds[1::2], strict=True):
         while key is not None and key < stop:
             if first < key:
-                left += (first, key)
+                remaining += (first, key)
             first = key + 1
             key = next(rest, None)
         if first < stop:
-            left += (first, stop)
-    return left
+            remaining += (first, stop)
+    return remaining

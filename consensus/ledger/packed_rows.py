@@ -1,11 +1,11 @@
-"""A compact sorted table of `(key, a, b)` rows of 64-bit integers.
+"""A compact sorted table of `(key, a, b)` rows of 64-bit integers, in which the ledger stores its claims.
 
 An outage can leave a million rows, so each takes only about 26 bytes. A dict of objects would take 200 bytes per row,
 and one large array would move megabytes on each insert.
 
 The rows are stored in a list of chunks, each with two arrays and at most 512 rows. A chunk in the list is never
-mutated: a change copies its arrays (4 and 8 kB, about a microsecond). Freezing therefore copies only the list, and
-other threads may read a chunk at any time.
+mutated: a change copies its arrays (4 and 8 kB, about a microsecond). Freezing the table for a snapshot therefore
+copies only the list, and other threads may read a chunk at any time.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ CHUNK_ROWS_FILLED = 384  # the size after a split or load, which leaves space fo
 CHUNK_ROWS_MIN = 128  # smaller chunks are merged with a neighbor, so that removals do not leave many tiny ones
 PIECE_CHUNKS = 16
 
-Row = tuple[int, int]
-Change = tuple[int, Row | None]
+Row = tuple[int, int]  # the two values of a key, a and b
+Change = tuple[int, Row | None]  # a key and its new row, or `None` to remove it
 
 
 class Chunk(NamedTuple):
@@ -34,11 +34,11 @@ class Chunk(NamedTuple):
 
 
 class PackedRows:
-    __slots__ = ("_chunks", "_count", "_firsts")
+    __slots__ = ("_chunks", "_count", "_first_keys")
 
     def __init__(self) -> None:
         self._chunks: list[Chunk] = []
-        self._firsts: list[int] = []  # first key of each chunk
+        self._first_keys: list[int] = []  # first key of each chunk
         self._count = 0
 
     def __len__(self) -> int:
@@ -47,32 +47,32 @@ class PackedRows:
     def copy(self) -> PackedRows:
         """Return a copy that shares the immutable chunks. This takes microseconds for a million rows."""
         other = PackedRows()
-        other._chunks, other._firsts, other._count = list(self._chunks), list(self._firsts), self._count
+        other._chunks, other._first_keys, other._count = list(self._chunks), list(self._first_keys), self._count
         return other
 
     def get(self, key: int) -> Row | None:
         """Return the row of a key, or `None`. Only the writing thread may call this; other threads use `read`."""
-        at = bisect_right(self._firsts, key) - 1
-        if at < 0:
+        chunk_index = bisect_right(self._first_keys, key) - 1
+        if chunk_index < 0:
             return None
-        keys, values = self._chunks[at]
-        place = bisect_left(keys, key)
-        if place == len(keys) or keys[place] != key:
+        keys, values = self._chunks[chunk_index]
+        position = bisect_left(keys, key)
+        if position == len(keys) or keys[position] != key:
             return None
-        return values[2 * place], values[2 * place + 1]
+        return values[2 * position], values[2 * position + 1]
 
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
         """Return the row of each key. The keys must be strictly ascending, because each search resumes the last."""
         found: list[Row | None] = []
-        stored, values, place, end = array("Q"), array("Q"), 0, -1  # end: first key of the next chunk
+        chunk_keys, values, position, end = array("Q"), array("Q"), 0, -1  # end: first key of the next chunk
         for key in keys:
             if key >= end >= 0 or not found:
-                at = bisect_right(self._firsts, key) - 1
-                stored, values = self._chunks[at] if at >= 0 else (array("Q"), array("Q"))
-                place, end = 0, self._firsts[at + 1] if at + 1 < len(self._firsts) else -1
-            place = bisect_left(stored, key, place)
-            if place < len(stored) and stored[place] == key:
-                found.append((values[2 * place], values[2 * place + 1]))
+                chunk_index = bisect_right(self._first_keys, key) - 1
+                chunk_keys, values = self._chunks[chunk_index] if chunk_index >= 0 else (array("Q"), array("Q"))
+                position, end = 0, self._first_keys[chunk_index + 1] if chunk_index + 1 < len(self._first_keys) else -1
+            position = bisect_left(chunk_keys, key, position)
+            if position < len(chunk_keys) and chunk_keys[position] == key:
+                found.append((values[2 * position], values[2 * position + 1]))
             else:
                 found.append(None)
         return found
@@ -85,50 +85,50 @@ class PackedRows:
         chunks = list(self._chunks)
         found: list[Row | None] = []
         for key in keys:
-            at = bisect_right(chunks, key, key=_first) - 1
+            chunk_index = bisect_right(chunks, key, key=_first_key) - 1
             row = None
-            if at >= 0:
-                stored, values = chunks[at]
-                place = bisect_left(stored, key)
-                if place < len(stored) and stored[place] == key:
-                    row = values[2 * place], values[2 * place + 1]
+            if chunk_index >= 0:
+                chunk_keys, values = chunks[chunk_index]
+                position = bisect_left(chunk_keys, key)
+                if position < len(chunk_keys) and chunk_keys[position] == key:
+                    row = values[2 * position], values[2 * position + 1]
             found.append(row)
         return found
 
     def within(self, first: int, stop: int) -> list[int]:
         """Return the stored keys in `range(first, stop)`."""
         found: list[int] = []
-        at = max(bisect_right(self._firsts, first) - 1, 0)
-        while at < len(self._chunks) and self._firsts[at] < stop:
-            keys = self._chunks[at].keys
+        chunk_index = max(bisect_right(self._first_keys, first) - 1, 0)
+        while chunk_index < len(self._chunks) and self._first_keys[chunk_index] < stop:
+            keys = self._chunks[chunk_index].keys
             found += keys[bisect_left(keys, first) : bisect_left(keys, stop)]
-            at += 1
+            chunk_index += 1
         return found
 
     def any_within(self, first: int, stop: int) -> bool:
-        at = max(bisect_right(self._firsts, first) - 1, 0)
-        for chunk in self._chunks[at : at + 2]:
-            place = bisect_left(chunk.keys, first)
-            if place < len(chunk.keys):
-                return chunk.keys[place] < stop
+        chunk_index = max(bisect_right(self._first_keys, first) - 1, 0)
+        for chunk in self._chunks[chunk_index : chunk_index + 2]:
+            position = bisect_left(chunk.keys, first)
+            if position < len(chunk.keys):
+                return chunk.keys[position] < stop
         return False
 
     def change(self, changes: Sequence[Change]) -> None:
         """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
-        at_change = 0
-        while at_change < len(changes):
-            at = max(bisect_right(self._firsts, changes[at_change][0]) - 1, 0)
+        change_index = 0
+        while change_index < len(changes):
+            chunk_index = max(bisect_right(self._first_keys, changes[change_index][0]) - 1, 0)
             if self._chunks:
-                keys, values = self._chunks[at].keys[:], self._chunks[at].values[:]
+                keys, values = self._chunks[chunk_index].keys[:], self._chunks[chunk_index].values[:]
             else:
                 keys, values = array("Q"), array("Q")
-            before = len(keys)
-            end = self._firsts[at + 1] if at + 1 < len(self._firsts) else None
-            while at_change < len(changes) and (end is None or changes[at_change][0] < end):
-                _change(keys, values, *changes[at_change])
-                at_change += 1
-            self._count += len(keys) - before
-            self._put(at, keys, values)
+            size_before = len(keys)
+            end = self._first_keys[chunk_index + 1] if chunk_index + 1 < len(self._first_keys) else None
+            while change_index < len(changes) and (end is None or changes[change_index][0] < end):
+                _change(keys, values, *changes[change_index])
+                change_index += 1
+            self._count += len(keys) - size_before
+            self._put(chunk_index, keys, values)
 
     def rows(self) -> Iterator[tuple[int, int, int]]:
         """Yield every `(key, a, b)` as of the start of the iteration. Any thread may call this."""
@@ -142,37 +142,37 @@ class PackedRows:
         chunks: list[Chunk] = []
         for piece in pieces:
             key_bytes, value_bytes = msgpack.unpackb(piece)
-            chunks += _cut(from_bytes("Q", key_bytes), from_bytes("Q", value_bytes))
+            chunks += _split_into_chunks(from_bytes("Q", key_bytes), from_bytes("Q", value_bytes))
         if any(len(values) != 2 * len(keys) for keys, values in chunks):
             raise ValueError("a piece of packed rows has keys without their values")
-        self._firsts = [chunk.keys[0] for chunk in chunks]
+        self._first_keys = [chunk.keys[0] for chunk in chunks]
         self._count = sum(len(chunk.keys) for chunk in chunks)
         self._chunks = chunks
 
-    def _put(self, at: int, keys: array[int], values: array[int]) -> None:
-        """Replace chunk `at`. Merge it with a neighbor if it is small, split it if large, and remove it if empty."""
+    def _put(self, chunk_index: int, keys: array[int], values: array[int]) -> None:
+        """Replace one chunk. Merge it with a neighbor if it is small, split it if large, and remove it if empty."""
         count = len(keys)
         chunks = len(self._chunks)
         if chunks and 0 < count <= CHUNK_ROWS_MAX and (count >= CHUNK_ROWS_MIN or chunks == 1):
-            self._chunks[at], self._firsts[at] = Chunk(keys, values), keys[0]  # the usual case
+            self._chunks[chunk_index], self._first_keys[chunk_index] = Chunk(keys, values), keys[0]  # the usual case
             return
-        end = at + 1
+        end = chunk_index + 1
         if count < CHUNK_ROWS_MIN:
-            for neighbour in (at - 1, at + 1):
-                if 0 <= neighbour < len(self._chunks):
-                    other = self._chunks[neighbour]
+            for neighbor in (chunk_index - 1, chunk_index + 1):
+                if 0 <= neighbor < len(self._chunks):
+                    other = self._chunks[neighbor]
                     if len(other.keys) + count <= CHUNK_ROWS_FILLED:
-                        if neighbour < at:
-                            at, keys, values = neighbour, other.keys + keys, other.values + values
+                        if neighbor < chunk_index:
+                            chunk_index, keys, values = neighbor, other.keys + keys, other.values + values
                         else:
-                            end, keys, values = neighbour + 1, keys + other.keys, values + other.values
+                            end, keys, values = neighbor + 1, keys + other.keys, values + other.values
                         break
-        new = [Chunk(keys, values)] if 0 < len(keys) <= CHUNK_ROWS_MAX else _cut(keys, values)
-        self._chunks[at:end] = new
-        self._firsts[at:end] = [chunk.keys[0] for chunk in new]
+        new = [Chunk(keys, values)] if 0 < len(keys) <= CHUNK_ROWS_MAX else _split_into_chunks(keys, values)
+        self._chunks[chunk_index:end] = new
+        self._first_keys[chunk_index:end] = [chunk.keys[0] for chunk in new]
 
 
-def _first(chunk: Chunk) -> int:
+def _first_key(chunk: Chunk) -> int:
     return chunk.keys[0]
 
 
@@ -181,20 +181,20 @@ def _change(keys: array[int], values: array[int], key: int, row: Row | None) -> 
         keys.append(key)
         values.extend(row)
         return
-    place = bisect_left(keys, key)
-    there = place < len(keys) and keys[place] == key
+    position = bisect_left(keys, key)
+    exists = position < len(keys) and keys[position] == key
     if row is None:
-        if there:
-            del keys[place]
-            del values[2 * place : 2 * place + 2]
-    elif there:
-        values[2 * place], values[2 * place + 1] = row
+        if exists:
+            del keys[position]
+            del values[2 * position : 2 * position + 2]
+    elif exists:
+        values[2 * position], values[2 * position + 1] = row
     else:
-        keys.insert(place, key)
-        values[2 * place : 2 * place] = array("Q", row)
+        keys.insert(position, key)
+        values[2 * position : 2 * position] = array("Q", row)
 
 
-def _cut(keys: array[int], values: array[int]) -> list[Chunk]:
+def _split_into_chunks(keys: array[int], values: array[int]) -> list[Chunk]:
     return [
         Chunk(keys[start : start + CHUNK_ROWS_FILLED], values[2 * start : 2 * (start + CHUNK_ROWS_FILLED)])
         for start in range(0, len(keys), CHUNK_ROWS_FILLED)

@@ -19,7 +19,7 @@ class RefusalCode(enum.StrEnum):
     SESSION_CLOSED = "session-closed"
 
 
-STORED_WORDS = {RefusalCode.SESSION_CLOSED: "is closed"}  # the suffix of the stored message
+MESSAGE_SUFFIXES = {RefusalCode.SESSION_CLOSED: "is closed"}
 
 
 def refused(reason: CommandRefused) -> dict[str, str]:
@@ -51,8 +51,8 @@ def _without_code(answer: Any) -> Any:
 
 def _with_code(answer: Any) -> Any:
     match answer:
-        case {"refused": str(sentence)}:
-            for code, words in STORED_WORDS.items():
-                if sentence.endswith(words):
-                    return {"refused": sentence, "code": code}
+        case {"refused": str(message)}:
+            for code, suffix in MESSAGE_SUFFIXES.items():
+                if message.endswith(suffix):
+                    return {"refused": message, "code": code}
     return answer

@@ -1,5 +1,8 @@
 """A set of 63-bit keys, split into shards of 2^26 keys so that no single operation takes long.
 
+The ledger stores its executed keys in such sets. The functions at the top are set operations on `Keys`, the same
+sharded form as a plain dict, in which a command's keys are passed around.
+
 pyroaring holds the GIL during each call. Copying one 64-bit bitmap of a billion keys takes 0.8 s. Shards of 2^32 keys
 hardly help, because dense keys all fall into the first one (half full, it takes 95 ms to copy and 158 ms to optimize
 and serialize). A shard of 2^26 keys takes at most 6 and 9 ms, and far less than 1 ms when it is dense.
@@ -41,14 +44,14 @@ def split(bounds: Sequence[int]) -> Keys:
         return {}
     if bounds[0] >> SHARD_BITS == (bounds[-1] - 1) >> SHARD_BITS:
         return {bounds[0] >> SHARD_BITS: _within_shard(bounds, bounds[0] & ~MASK)}
-    cut: dict[int, list[int]] = {}
+    bounds_by_shard: dict[int, list[int]] = {}
     for first, stop in zip(bounds[::2], bounds[1::2], strict=True):
         while first < stop:
             number = first >> SHARD_BITS
             end = min(stop, (number + 1) << SHARD_BITS)
-            cut.setdefault(number, []).extend((first, end))
+            bounds_by_shard.setdefault(number, []).extend((first, end))
             first = end
-    return {number: _within_shard(part, number << SHARD_BITS) for number, part in cut.items()}
+    return {number: _within_shard(part, number << SHARD_BITS) for number, part in bounds_by_shard.items()}
 
 
 def _within_shard(bounds: Sequence[int], base: int) -> BitMap:
@@ -94,8 +97,8 @@ def common(keys: Keys, others: Keys) -> Keys:
 
 
 def joined(keys: Keys, others: Keys) -> Keys:
-    more = {number: keys[number] | part if number in keys else part for number, part in others.items()}
-    return {**keys, **more}
+    merged = {number: keys[number] | part if number in keys else part for number, part in others.items()}
+    return {**keys, **merged}
 
 
 def without(keys: Keys, others: Keys) -> Keys:
@@ -105,11 +108,11 @@ def without(keys: Keys, others: Keys) -> Keys:
 
 
 class ShardedBitmap:
-    __slots__ = ("_count", "_own", "_shards")
+    __slots__ = ("_count", "_shards", "_unshared")
 
     def __init__(self) -> None:
         self._shards: dict[int, Shard] = {}
-        self._own: set[int] = set()  # shards that no frozen state shares, which may be changed in place
+        self._unshared: set[int] = set()  # shards that no frozen state shares, which may be changed in place
         self._count = 0
 
     def __contains__(self, key: int) -> bool:
@@ -142,20 +145,20 @@ class ShardedBitmap:
         for number, part in keys.items():
             shard = self._shards.get(number)
             if isinstance(shard, BitMap):
-                if number not in self._own:
+                if number not in self._unshared:
                     shard = self._shards[number] = shard.copy()
-                    self._own.add(number)
+                    self._unshared.add(number)
                 shard |= part
             elif (0 if shard is None else len(shard)) + len(part) <= SPARSE_KEYS_MAX:
                 self._shards[number] = part.to_array() if shard is None else _merged(shard, part)
             else:
                 self._shards[number] = part.copy() if shard is None else BitMap(shard) | part
-                self._own.add(number)
+                self._unshared.add(number)
             self._count += len(part)
 
     def freeze(self) -> Iterator[bytes]:
         frozen = dict(self._shards)
-        self._own = set()
+        self._unshared = set()
         return _pieces(frozen)
 
     def load(self, pieces: Sequence[bytes]) -> None:
@@ -163,7 +166,7 @@ class ShardedBitmap:
         for piece in pieces:
             for number, is_bitmap, data in msgpack.unpackb(piece):
                 shards[number] = BitMap.deserialize(data) if is_bitmap else from_bytes("I", data)
-        self._own = {number for number, shard in shards.items() if isinstance(shard, BitMap)}
+        self._unshared = {number for number, shard in shards.items() if isinstance(shard, BitMap)}
         self._count = sum(map(len, shards.values()))
         self._shards = shards
 
@@ -171,8 +174,8 @@ class ShardedBitmap:
 def _has(shard: Shard, low: int) -> bool:
     if isinstance(shard, BitMap):
         return low in shard
-    place = bisect_left(shard, low)
-    return place < len(shard) and shard[place] == low
+    position = bisect_left(shard, low)
+    return position < len(shard) and shard[position] == low
 
 
 def _merged(shard: array[int], part: BitMap) -> array[int]:

@@ -55,7 +55,7 @@ class Shares:
 
     def of(self, name: str) -> Mapping[int, Share]:
         """Return the shares of a total by open session, or an empty mapping for an unknown name."""
-        return self._open(self._names.get(name, {}))
+        return self._of_open_sessions(self._names.get(name, {}))
 
     @property
     def is_unused(self) -> bool:
@@ -77,7 +77,7 @@ class Shares:
         return [self._share(name, session, total, hold, wanted) for name, total, hold, wanted in rows]
 
     def _share(self, name: str, session: int, total: int, hold: int, wanted: int) -> int:
-        shares = self._open(self._names.get(name, {}))
+        shares = self._of_open_sessions(self._names.get(name, {}))
         held = shares.pop(session, Share(0, 0)).held
         free = total - sum(other.held for other in shares.values())
         held = hold if hold <= held else max(held, min(hold, free))
@@ -86,11 +86,11 @@ class Shares:
         self._names[name] = shares
         return held
 
-    def _open(self, shares: Mapping[int, Share]) -> dict[int, Share]:
+    def _of_open_sessions(self, shares: Mapping[int, Share]) -> dict[int, Share]:
         return {session: share for session, share in shares.items() if self._sessions.open(session)}
 
     def _forget_unused(self) -> None:
-        self._names = {name: shares for name, shares in self._names.items() if self._open(shares)}
+        self._names = {name: shares for name, shares in self._names.items() if self._of_open_sessions(shares)}
 
     def freeze(self) -> Iterator[bytes]:
         names = dict(self._names)
@@ -106,6 +106,8 @@ class Shares:
 def _is_row(row: Any) -> bool:
     match row:
         case [str(name), int(total), int(hold), int(wanted)]:
-            return 0 < len(name) <= NAME_CHARACTERS_MAX and all(0 <= one <= TOTAL_MAX for one in (total, hold, wanted))
+            return 0 < len(name) <= NAME_CHARACTERS_MAX and all(
+                0 <= amount <= TOTAL_MAX for amount in (total, hold, wanted)
+            )
         case _:
             return False

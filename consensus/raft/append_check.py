@@ -1,6 +1,6 @@
-"""Decides how a follower handles an append: where to truncate, what to answer and how far to commit (pure).
+"""Decides how a Raft follower handles an append: where to truncate, what to answer and how far to commit (pure).
 
-It enforces four rules that unmodified pysyncobj breaks:
+It enforces four rules that unmodified pysyncobj breaks. docs/develop/consensus.md explains the IDs, such as A2:
 
 - Matching entries are kept, so a late or duplicate message never shortens the log (A2).
 - The log is truncated only at a real conflict, and never at or below the commit index. That would undo a committed
@@ -38,7 +38,7 @@ class Mismatch:
 class Accept:
     """The append matches. The caller must truncate, append and flush before it acknowledges `next_index`."""
 
-    cut_from: int | None
+    cut_from: int | None  # the index from which to truncate the log, if it conflicts
     entries: Sequence[LogEntry]
     next_index: int
     commit_index: int
@@ -51,9 +51,17 @@ class Divergence:
     reason: str
 
 
+def first_index(log: Log) -> int:
+    return log[0][1]
+
+
+def last_index(log: Log) -> int:
+    return log[-1][1]
+
+
 def term_at(log: Log, index: int) -> int | None:
     """Return the term of the entry at `index`, or `None` if that entry is not in memory."""
-    position = index - log[0][1]
+    position = index - first_index(log)
     return log[position][2] if 0 <= position < len(log) else None
 
 
@@ -64,7 +72,7 @@ def check_append(
 
     Entries that are committed here are assumed to equal the leader's (I3).
     """
-    first, last = log[0][1], log[-1][1]
+    first, last = first_index(log), last_index(log)
     matched = prev_index + len(entries)
     if prev_index > last:
         return Mismatch(next_index=last + 1)
@@ -74,26 +82,29 @@ def check_append(
                 reason=f"entry {prev_index} is committed here in another term than the leader's {prev_term}"
             )
         return Mismatch(next_index=max(_first_of_term(log, prev_index), commit_index + 1))
-    new = 0
-    while new < len(entries):
-        _, index, term = entries[new]
+    matching = 0
+    while matching < len(entries):
+        _, index, term = entries[matching]
         if index > last:
             break
         if index >= first and term_at(log, index) != term:
             break
-        new += 1
-    rest = entries[new:]
-    cut_from = rest[0][1] if rest and rest[0][1] <= last else None
+        matching += 1
+    new_entries = entries[matching:]
+    cut_from = new_entries[0][1] if new_entries and new_entries[0][1] <= last else None
     if cut_from is not None and cut_from <= commit_index:
         return Divergence(reason=f"the leader would cut entry {cut_from}, which is committed here")
-    known = max(matched, commit_index)
+    known_index = max(matched, commit_index)
     return Accept(
-        cut_from=cut_from, entries=rest, next_index=known + 1, commit_index=max(commit_index, min(leader_commit, known))
+        cut_from=cut_from,
+        entries=new_entries,
+        next_index=known_index + 1,
+        commit_index=max(commit_index, min(leader_commit, known_index)),
     )
 
 
 def _first_of_term(log: Log, index: int) -> int:
-    position = index - log[0][1]
+    position = index - first_index(log)
     term = log[position][2]
     while position > 0 and log[position - 1][2] == term:
         position -= 1

@@ -1,7 +1,8 @@
-"""Runs pre-votes and answers vote requests, using the rules in `elections.py` (shell).
+"""Runs a node's side of Raft elections: holds pre-votes and answers vote requests (shell).
 
-A node holds a pre-vote before it increments its term. It neither campaigns nor votes while its disk is full, and it
-does not campaign unless it is a member.
+The rules are in `elections.py`. A node holds a pre-vote before it increments its term. It neither campaigns nor votes
+while its disk is full, and it does not campaign unless it is a member. IDs such as A8 refer to
+docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
 
 LOG = logging.getLogger("quorate.consensus")
-MISSING_TOLD_EVERY_S = 10.0
+LOG_MISSING_EVERY_S = 10.0
 
 
 class Campaigns:
@@ -27,7 +28,7 @@ class Campaigns:
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_heard_at = float("-inf")
-        self._tell_at = self._clock() + MISSING_TOLD_EVERY_S / 5  # allow the peers a moment to start
+        self._next_log_at = self._clock() + LOG_MISSING_EVERY_S / 5  # allow the peers a moment to start
 
     def may_begin(self) -> bool:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
@@ -38,7 +39,7 @@ class Campaigns:
             self.must_begin = self.unanimous = False
             return True
         if now >= self._pre_vote.ends_at:
-            self._ask(group, now)
+            self._start_pre_vote(group, now)
         if not self._pre_vote.won(group, now):
             return False
         self.unanimous = self._pre_vote.unanimous(group)
@@ -47,13 +48,13 @@ class Campaigns:
         self._pre_vote.end()
         return True
 
-    def _ask(self, group: tuple[str, ...], now: float) -> None:
-        self._tell_which_are_missing(now)
+    def _start_pre_vote(self, group: tuple[str, ...], now: float) -> None:
+        self._log_missing_members(now)
         lasts_s = self._environment.election_timeout_s() / 2
         round_ = self._pre_vote.ask(now=now, lasts_s=lasts_s, only_if_all=self._log.must_catch_up)
         end = self._log.end()
         self._library.follow(None)
-        question = {
+        request = {
             "type": "pre_vote",
             "term": self._library.term + 1,
             "round": round_,
@@ -62,18 +63,18 @@ class Campaigns:
         }
         for peer in group:
             if peer != self._name:
-                self._links.send(peer, question)
+                self._links.send(peer, request)
 
-    def _tell_which_are_missing(self, now: float) -> None:
+    def _log_missing_members(self, now: float) -> None:
         missing = self._pre_vote.missing(self._library.members)
-        if self._log.must_catch_up and missing and now >= self._tell_at:
+        if self._log.must_catch_up and missing and now >= self._next_log_at:
             LOG.info(
                 "waits_for_members node=%s missing=%s: a node with a new data directory elects a leader only when "
                 "all members are connected",
                 self._name,
                 ",".join(missing),
             )
-            self._tell_at = now + MISSING_TOLD_EVERY_S
+            self._next_log_at = now + LOG_MISSING_EVERY_S
 
     # -- requests and answers from other nodes
 

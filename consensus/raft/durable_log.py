@@ -3,6 +3,8 @@
 Entries are added to the journal, one flush covers all that arrived together, and only then are the pending
 acknowledgments sent. While the disk is full, the node does not acknowledge, vote or lead. It writes the pending entries
 once there is space again (B7).
+
+IDs such as B1 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ from __future__ import annotations
 import logging
 from typing import Any
 
-from quorate.consensus.raft.append_check import LogEntry
+from quorate.consensus.raft.append_check import LogEntry, first_index
 from quorate.consensus.raft.elections import LogEnd
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
@@ -25,7 +27,7 @@ DISK_FULL_RETRY_S = 0.5
 
 def is_urgent(command: bytes) -> bool:
     """Return whether an entry must be flushed immediately. `--sync interval` defers the others, mostly marks."""
-    return command[1:2] != b"\x00"
+    return command[1:2] != b"\x00"  # `group_commit.py` sets the second byte
 
 
 class DurableLog:
@@ -35,6 +37,8 @@ class DurableLog:
 
     Attributes:
         groups: The membership changes in the log.
+        must_catch_up: Whether this node may have lost entries that it acknowledged, which restricts its vote.
+        disk_full: The error message while the disk is full, otherwise `None`.
         flush_count, flush_s: The number of flushes since the start, and their total duration.
     """
 
@@ -66,7 +70,7 @@ class DurableLog:
 
     def cut(self, index: int) -> None:
         """Remove all entries from `index` on."""
-        self.journal.deleteEntriesFrom(index - self.journal[0][1])
+        self.journal.deleteEntriesFrom(index - first_index(self.journal))
         self.groups.cut(index)
         self.urgent = True
 
@@ -75,7 +79,7 @@ class DurableLog:
         self.journal.clear()
         self.journal.add(*head.before)
         self.journal.add(*head.last)
-        self.groups = GroupLog(head.members, head.last[1])
+        self.groups = GroupLog(head.members, head.index)
         self.urgent = True
 
     def caught_up(self) -> None:
@@ -90,7 +94,7 @@ class DurableLog:
         now = self._environment.clock()
         if self.disk_full is None or now >= self._disk_retry_at:
             try:
-                self._to_disk(now)
+                self._write_or_sync(now)
             except DiskFull as full:
                 self.stand_back(full, now)
             else:
@@ -103,22 +107,26 @@ class DurableLog:
                 if message["term"] == self._library.term:
                     self._environment.links.send(peer, message)
 
-    def _to_disk(self, now: float) -> None:
+    def _write_or_sync(self, now: float) -> None:
         if self._has_caught_up:
             self.urgent = True
         if self.journal.unsynced:
             if not self.urgent and now < self._sync_at:
                 self.journal.write()
             else:
-                began = self._environment.clock()
+                started_at = self._environment.clock()
                 self.journal.sync()
-                self.flush_count, self.flush_s = self.flush_count + 1, self.flush_s + self._environment.clock() - began
+                self.flush_count, self.flush_s = (
+                    self.flush_count + 1,
+                    self.flush_s + self._environment.clock() - started_at,
+                )
                 self.urgent, self._sync_at = False, now + self._sync_interval_s
         if self._has_caught_up:
             self._record_caught_up()
             self._has_caught_up = self.must_catch_up = False
 
     def stand_back(self, full: DiskFull, now: float) -> None:
+        """Stop acknowledging writes because the disk is full. A leader also steps down."""
         if self.disk_full is None:
             LOG.error("disk_full node=%s: %s; no writes are acknowledged until then", self._environment.node, full)
         self.disk_full = str(full)

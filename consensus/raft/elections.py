@@ -8,6 +8,8 @@ A node may have lost acknowledged entries if its directory is new, or if it lost
 has caught up with a leader, it votes only for a candidate that *every* member would elect, because that candidate's log
 is at least as complete as any other. A group's first election therefore needs all founders, and a node whose disk was
 lost can simply restart with an empty one.
+
+IDs such as A10 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -50,8 +52,8 @@ class PreVote:
     node: str
     round: int = 0
     ends_at: float = float("-inf")
-    yes: set[str] = field(default_factory=set)
-    if_all: set[str] = field(default_factory=set)  # members whose vote counts only if all members agree
+    granted_by: set[str] = field(default_factory=set)
+    granted_if_unanimous: set[str] = field(default_factory=set)  # members whose vote counts only if all members agree
 
     def ask(self, *, now: float, lasts_s: float, only_if_all: bool) -> int:
         self.end()
@@ -61,21 +63,21 @@ class PreVote:
 
     def answered(self, peer: str, round_: int, *, granted: bool, only_if_all: bool) -> None:
         if round_ == self.round and granted:
-            (self.if_all if only_if_all else self.yes).add(peer)
+            (self.granted_if_unanimous if only_if_all else self.granted_by).add(peer)
 
     def won(self, group: Collection[str], now: float) -> bool:
-        votes = self.yes & set(group)
+        votes = self.granted_by & set(group)
         return now < self.ends_at and (is_majority(len(votes), group) or self.unanimous(group))
 
     def unanimous(self, group: Collection[str]) -> bool:
-        return self.yes | self.if_all >= set(group)
+        return self.granted_by | self.granted_if_unanimous >= set(group)
 
     def missing(self, group: Collection[str]) -> list[str]:
         """Return the members that have not granted the last round."""
-        return sorted(set(group) - self.yes - self.if_all)
+        return sorted(set(group) - self.granted_by - self.granted_if_unanimous)
 
     def end(self) -> None:
         """End the round, because it was won or a leader appeared. Late answers are ignored."""
         self.round += 1
         self.ends_at = float("-inf")
-        self.yes, self.if_all = set(), set()
+        self.granted_by, self.granted_if_unanimous = set(), set()

@@ -9,6 +9,8 @@ term (A7). Raft's proof for single-node changes needs this for quorums to overla
 A group that has changed and changed back looks the same as before. A change is therefore accepted only if its proposer
 had applied the previous one, and a proposer abandons its change when it applies another (`GroupCommit.regrouped`). A
 stale change can thus never undo a later one.
+
+IDs such as A7 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations

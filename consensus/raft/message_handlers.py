@@ -1,4 +1,7 @@
-"""Handles the messages from a node's peers (shell). The pure modules in this package make the decisions."""
+"""Handles the Raft messages from a node's peers (shell).
+
+The pure modules in this package make the decisions. IDs such as A9 refer to docs/develop/consensus.md.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +43,9 @@ class MessageHandlers:
         self.broken: BaseException | None = None  # the error that must stop this node
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
-        wrong = messages.fault(message)
-        if wrong is not None:
-            LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, wrong)
+        problem = messages.fault(message)
+        if problem is not None:
+            LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, problem)
             return
         match message["type"]:
             case "append_entries":
@@ -108,7 +111,7 @@ class MessageHandlers:
             return
         if not self._follows(peer, message["term"]):
             return
-        verdict = check_append(
+        decision = check_append(
             self._log.journal,
             prev_index=message["prev_index"],
             prev_term=message["prev_term"],
@@ -116,17 +119,17 @@ class MessageHandlers:
             leader_commit=message["commit_index"],
             commit_index=self._library.commit_index,
         )
-        match verdict:
+        match decision:
             case Divergence():
-                self.broken = RuntimeError(f"{verdict.reason}: {self._name} stops")
+                self.broken = RuntimeError(f"{decision.reason}: {self._name} stops")
             case Mismatch():
-                self._acknowledge(peer, message, verdict.next_index, success=False)
+                self._acknowledge(peer, message, decision.next_index, success=False)
             case Accept():
-                self._take(verdict)
-                if term_at(self._log.journal, verdict.commit_index) == message["term"]:
+                self._take(decision)
+                if term_at(self._log.journal, decision.commit_index) == message["term"]:
                     self._log.caught_up()  # this node now has every committed entry, up to one of the current term
                 if not message["quiet"]:
-                    self._acknowledge(peer, message, verdict.next_index, success=True)
+                    self._acknowledge(peer, message, decision.next_index, success=True)
 
     def _take(self, accept: Accept) -> None:
         if accept.cut_from is not None:
@@ -155,9 +158,9 @@ class MessageHandlers:
         if index <= self._library.commit_index:  # never move back to an older snapshot (A5)
             self._acknowledge(peer, message, self._library.commit_index + 1, success=True)
             return
-        wanted = (index, message["snapshot_term"], message["size"], message["sha256"])
+        announced = (index, message["snapshot_term"], message["size"], message["sha256"])
         try:
-            receiver = self._snapshots.receiver(*wanted)
+            receiver = self._snapshots.receiver(*announced)
             receiver.write(message["offset"], message["data"])
             if receiver.offset == message["size"]:
                 self._install(receiver.finish())
@@ -168,7 +171,7 @@ class MessageHandlers:
             return
         except ValueError as error:
             LOG.warning("snapshot_refused node=%s peer=%s: %s; requesting it again", self._name, peer, error)
-            receiver = self._snapshots.receiver(*wanted)
+            receiver = self._snapshots.receiver(*announced)
         answer = {
             "type": "snapshot_ack",
             "term": self._library.term,

@@ -57,14 +57,14 @@ def fault(message: Any) -> str | None:
     """Return the reason why `message` is invalid, or `None` if it is valid."""
     if not isinstance(message, dict):
         return "is not a map"
-    kind_of = message.get("type")
-    fields = FIELDS.get(kind_of) if isinstance(kind_of, str) else None
+    message_type = message.get("type")
+    fields = FIELDS.get(message_type) if isinstance(message_type, str) else None
     if fields is None:
-        return f"has the unknown type {str(kind_of)[:40]!r}"
-    for name, kind in fields.items():
+        return f"has the unknown type {str(message_type)[:40]!r}"
+    for name, field_type in fields.items():
         value = message.get(name)
-        if type(value) is not kind:
-            return f"{message['type']} has no {kind.__name__} {name!r}"
+        if type(value) is not field_type:
+            return f"{message['type']} has no {field_type.__name__} {name!r}"
         if isinstance(value, int) and not 0 <= value < NUMBER_MAX:
             return f"{message['type']} has {name!r} out of range"
     return None

@@ -1,4 +1,4 @@
-"""Keeps the connections and the replication state in step with the membership (shell)."""
+"""Keeps a node's peer connections and replication state in step with the Raft membership (shell)."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class Peers:
         """Switch to this membership, if it differs from the current one."""
         if members == self._library.members:
             return
-        left, new = self._library.regroup(members)
-        for node in left:  # disconnect it; if it reconnects, it is a learner
+        removed, added = self._library.regroup(members)
+        for node in removed:  # disconnect it; if it reconnects, it is a learner
             self._replication.remove(node)
             self._links.forget(node.id)
-        for node in new:
+        for node in added:
             self._replication.include(node)
             self._links.dial(node.id)
         LOG.info("group node=%s members=%s", self._name, ",".join(members))

@@ -6,6 +6,8 @@ entries are uncommitted.
 
 A membership change is appended only if `membership.py` allows it. Otherwise it is dropped, and its proposer repeats it.
 Nothing is appended during a leadership transfer, because the successor's log would then be too short to win.
+
+IDs such as E8 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from quorate.consensus.raft.replication import Replication
 
 LOG = logging.getLogger("quorate.consensus")
 PROPOSALS_BYTES_MAX = 64 << 20  # for all proposers together; further proposals are dropped and must be repeated (E8)
-PATIENT_S = 0.005  # the longest wait for earlier entries to commit, since a follower may be down
+BATCH_WAIT_S = 0.005  # the longest wait for earlier entries to commit, since a follower may be down
 HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this leader resumes appending
 
 
@@ -39,10 +41,10 @@ class Proposals:
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
         self._library, self._log, self._peers = library, log, peers
         self._replication, self._machine = replication, machine
-        self._waiting: deque[tuple[bytes, int | None]] = deque()
+        self._waiting: deque[tuple[bytes, int | None]] = deque()  # command, and its proposer's applied index
         self._waiting_bytes = 0
-        self._hands_over_until = self._appended_at = float("-inf")
-        self._is_patient = True  # whether none of the queued proposals is urgent
+        self._hand_over_ends_at = self._appended_at = float("-inf")
+        self._may_wait = True  # whether none of the queued proposals is urgent
 
     def add(self, command: bytes, applied: int | None = None) -> None:
         """Queue a command. It is dropped if the queue is full or there is no leader, so the proposer must repeat it.
@@ -52,7 +54,7 @@ class Proposals:
         if self._waiting_bytes + len(command) <= PROPOSALS_BYTES_MAX:
             self._waiting.append((command, applied))
             self._waiting_bytes += len(command)
-            self._is_patient = self._is_patient and not is_urgent(command)
+            self._may_wait = self._may_wait and not is_urgent(command)
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -64,9 +66,9 @@ class Proposals:
         """Return the seconds until the queued proposals may be taken."""
         if not (self._waiting and self._library.is_leader()):
             return 0.0
-        until = self._hands_over_until
-        if self._is_patient and self._library.commit_index < self._log.end().index:
-            until = max(until, self._appended_at + PATIENT_S)
+        until = self._hand_over_ends_at
+        if self._may_wait and self._library.commit_index < self._log.end().index:
+            until = max(until, self._appended_at + BATCH_WAIT_S)
         return max(0.0, until - self._clock())
 
     def hand_over(self, successor: str | None = None) -> None:
@@ -74,15 +76,15 @@ class Proposals:
 
         This is best effort: call it repeatedly until this node is no longer the leader.
         """
-        if self._clock() >= self._hands_over_until:
-            self._hands_over_until = self._clock() + HAND_OVER_S
+        if self._clock() >= self._hand_over_ends_at:
+            self._hand_over_ends_at = self._clock() + HAND_OVER_S
             self._library.transfer_leadership(successor)
 
     def take(self) -> None:
         """Append and replicate all queued proposals, forward them to the leader, or drop them if there is no leader."""
         if not self.may_be_taken():
             return
-        commands, self._waiting, self._waiting_bytes, self._is_patient = self._waiting, deque(), 0, True
+        commands, self._waiting, self._waiting_bytes, self._may_wait = self._waiting, deque(), 0, True
         if not self._library.is_leader():
             if (leader := self._library.leader()) is not None and self._log.disk_full is None:
                 for command, applied in commands:
@@ -117,8 +119,8 @@ class Proposals:
         if why is not None:
             LOG.info("group_change_waits node=%s: %s", self._name, why)
             if not is_known:
-                there = {*self._library.members, *(node.id for node in learners)}
-                self._peers.invite(sorted({*change.after} - there), self._clock())
+                present = {*self._library.members, *(node.id for node in learners)}
+                self._peers.invite(sorted({*change.after} - present), self._clock())
             if self._name not in change.after and self._name in change.before:
                 self.hand_over()
         return why is None

@@ -1,9 +1,11 @@
 """One Raft node without threads: assembles its components and defines the order of a tick.
 
-In each tick, the library campaigns if the leader is silent, advances the commit index, applies entries, takes proposals
-and finally calls `receive`. By then, new entries have been appended and sent. `receive` flushes them, sends the
-acknowledgments, handles incoming messages and flushes again. The next tick counts the acknowledgments. An entry is
+In each tick, pysyncobj (`library`) campaigns if the leader is silent, advances the commit index, applies entries, takes
+proposals and finally calls `receive`. By then, new entries have been appended and sent. `receive` flushes them, sends
+the acknowledgments, handles incoming messages and flushes again. The next tick counts the acknowledgments. An entry is
 therefore on disk before this node acknowledges it or counts itself toward the quorum (B1, I5).
+
+IDs such as B1 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from quorate.consensus.raft.append_check import first_index
 from quorate.consensus.raft.campaigns import Campaigns
 from quorate.consensus.raft.durable_log import DurableLog
 from quorate.consensus.raft.environment import Environment, StateMachine
@@ -25,7 +28,7 @@ from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import Snapshot
 from quorate.consensus.transport.links import Connected, Disconnected, Received
 
-LATE_S = 0.15  # after a pause this long, pending messages are handled before any timeout is evaluated
+LONG_PAUSE_S = 0.15  # after a pause this long, pending messages are handled before any timeout is evaluated
 TIMER_S = 0.02  # the resolution of heartbeat and election timers, and a candidate's polling interval
 APPLY_ENTRIES_MAX = 512  # per tick, so that a long backlog does not delay heartbeats (D5)
 
@@ -49,7 +52,7 @@ class RaftNode:
         groups = group_log(storage.journal, storage.founders, start)
         library = Library(environment, groups.current, storage.journal, self)
         if start is not None:
-            library.restored(start.head.last[1])
+            library.restored(start.head.index)
         interval_s = environment.config.sync_interval_s if sync is SyncMode.INTERVAL else 0.0
         log = DurableLog(environment, library, storage, groups, interval_s)
         replication = Replication(
@@ -83,7 +86,7 @@ class RaftNode:
     def step(self, wait_s: float) -> None:
         """Run one tick. An exception, such as corruption, divergence or an I/O error, means that the node must stop."""
         now = self._clock()
-        if now - self._ticked_at > LATE_S:
+        if now - self._ticked_at > LONG_PAUSE_S:
             self.receive(0.0)
         self._ticked_at = now
         self._peers.look(now)
@@ -102,14 +105,14 @@ class RaftNode:
     def compact(self, index: int) -> None:
         """Drop the entries that the stored snapshot at `index` covers, except for a tail for lagging followers."""
         journal = self.log.journal
-        first = journal[0][1]
+        first = first_index(journal)
         keep_from = min(index, self.library.last_applied) - self._config.kept_entries
         if keep_from > first:
             journal.deleteEntriesTo(keep_from - first)
         self.log.groups.compact(index)
         older = self.snapshots.older_index()
         if older is not None:
-            journal.drop_segments_below(min(older, journal[0][1]))
+            journal.drop_segments_below(min(older, first_index(journal)))
 
     def close(self) -> None:
         try:
@@ -137,7 +140,7 @@ class RaftNode:
     def apply_committed(self) -> bool:
         """Apply up to `APPLY_ENTRIES_MAX` committed entries. Return whether to send the commit index immediately."""
         library, journal = self.library, self.log.journal
-        first, applied = journal[0][1], library.last_applied
+        first, applied = first_index(journal), library.last_applied
         until = min(library.commit_index, applied + APPLY_ENTRIES_MAX)
         for index in range(applied + 1, until + 1):
             command, _, term = journal[index - first]
@@ -186,9 +189,9 @@ class RaftNode:
             self._handlers.broken is not None
             or self.proposals.may_be_taken()
             or library.commit_index > library.last_applied
-            or (self._is_alone() and library.commit_index < self.log.end().index)
+            or (self._is_sole_leader() and library.commit_index < self.log.end().index)
         )
 
-    def _is_alone(self) -> bool:
+    def _is_sole_leader(self) -> bool:
         """Return whether this leader is the only member, so that its flush commits entries and no answer wakes it."""
         return self.library.is_leader() and self.log.disk_full is None and len(self.library.members) == 1

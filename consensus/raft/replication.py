@@ -1,13 +1,15 @@
 """The leader's side of replication: decides what each follower gets next, and handles its answers.
 
 The module is pure, except for the `send` function and the snapshot store that it is given. `next_index` and
-`match_index` are the library's own tables, keyed by its nodes. The library computes the commit index from
+`match_index` are pysyncobj's own tables, keyed by its node objects. It computes the commit index from
 `match_index`.
 
 Entries are pipelined: `next_index` advances when they are sent, and moves back only when a follower reports a mismatch
 (E1). The number of messages in flight is bounded. A follower that needs entries that are no longer in memory gets a
 snapshot in chunks. While its window is full, it gets one probe per heartbeat instead of a busy loop of empty messages
 (E3).
+
+IDs such as E1 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from collections.abc import Callable, MutableMapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.consensus.raft.append_check import Log, LogEntry, term_at
+from quorate.consensus.raft.append_check import Log, LogEntry, first_index, last_index, term_at
 from quorate.consensus.raft.snapshot_transfer import CHUNK_BYTES, Transfer
 from quorate.consensus.storage.snapshots import SnapshotStore
 
@@ -37,8 +39,8 @@ class MessageNumbers:
     """
 
     sent: int = 0
-    _linked_at: dict[str, int] = field(default_factory=dict)
-    _went_back_at: dict[str, int] = field(default_factory=dict)
+    _linked_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when its connection last changed
+    _went_back_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when the leader last went back
     _on_their_way: dict[str, list[int]] = field(default_factory=dict)
 
     def begin(self) -> None:
@@ -98,7 +100,7 @@ class Replication:
         self.numbers = MessageNumbers()
         self._chunk_bytes = chunk_bytes
         self._transfers: dict[Any, Transfer] = {}
-        self._round: dict[int, dict[str, Any]] = {}
+        self._round_messages: dict[int, dict[str, Any]] = {}
         self._caught_up: set[Any] = set()
 
     def begin(self) -> None:
@@ -117,11 +119,11 @@ class Replication:
         self._caught_up.discard(node)
         if node in self.match_index:
             self.match_index[node] = 0
-            self.next_index[node] = self._log[-1][1] + 1
+            self.next_index[node] = last_index(self._log) + 1
 
     def include(self, node: Any) -> None:
         """Start tracking a new member. Entries that it acknowledged as a learner still count."""
-        self.next_index.setdefault(node, self._log[-1][1] + 1)
+        self.next_index.setdefault(node, last_index(self._log) + 1)
         self.match_index.setdefault(node, 0)
 
     def remove(self, node: Any) -> None:
@@ -135,11 +137,11 @@ class Replication:
 
         Until then it does not vote normally, so adding it could leave the group unable to elect a leader.
         """
-        return self._log[-1][1] - self.match_index[node] if node in self._caught_up else None
+        return last_index(self._log) - self.match_index[node] if node in self._caught_up else None
 
     def begin_round(self) -> None:
         """Start a round of sends, in which followers at the same index share one message that is encoded once."""
-        self._round.clear()
+        self._round_messages.clear()
 
     def send_to(self, node: Any, *, term: int, commit_index: int, beat: bool, now: float) -> None:
         """Send `node` the entries that it lacks, as far as its window allows.
@@ -148,15 +150,15 @@ class Replication:
         """
         if node not in self.next_index:
             return
-        if self.next_index[node] <= self._log[0][1]:
+        if self.next_index[node] <= first_index(self._log):
             self._send_snapshot(node, term=term, beat=beat, now=now)
             return
         if (transfer := self._transfers.pop(node, None)) is not None:
             transfer.file.close()
         sent = False
         next_index = self.next_index[node]
-        while next_index <= self._log[-1][1] and self.numbers.unanswered(node.id) < UNANSWERED_MAX:
-            message = self._append(next_index, term, commit_index, quiet=False)
+        while next_index <= last_index(self._log) and self.numbers.unanswered(node.id) < UNANSWERED_MAX:
+            message = self._append_message(next_index, term, commit_index, quiet=False)
             if not self._send(node.id, message):
                 break
             self.numbers.entries_sent(node.id, message["number"])
@@ -164,7 +166,7 @@ class Replication:
             self.next_index[node] = next_index
             sent = True
         if not sent:
-            self._send(node.id, self._append(next_index, term, commit_index, quiet=not beat, empty=True))
+            self._send(node.id, self._append_message(next_index, term, commit_index, quiet=not beat, empty=True))
 
     def answered(self, node: Any, message: dict[str, Any], now: float) -> None:
         """Handle an answer from this term. Raise `ValueError` if it acknowledges an entry that was never sent."""
@@ -180,7 +182,7 @@ class Replication:
         if message["caught_up"]:
             self._caught_up.add(node)
         next_index = message["next_node_idx"]
-        if not 1 <= next_index <= self._log[-1][1] + 1:
+        if not 1 <= next_index <= last_index(self._log) + 1:
             if message["success"]:
                 raise ValueError(f"it claims entry {next_index - 1}, which this leader does not have")
             return
@@ -192,22 +194,23 @@ class Replication:
 
     def needs_new_snapshot(self) -> bool:
         """Return whether a follower keeps discarding the snapshot, which suggests that the local file is corrupt."""
-        return any(transfer.begun_anew >= REFUSALS_MAX for transfer in self._transfers.values())
+        return any(transfer.restarts >= REFUSALS_MAX for transfer in self._transfers.values())
 
-    def _append(
+    def _append_message(
         self, next_index: int, term: int, commit_index: int, *, quiet: bool, empty: bool = False
     ) -> dict[str, Any]:
-        place = -next_index if empty else next_index
-        message = self._round.get(place)
+        """Return the append that starts at `next_index`, reusing this round's message if there is one."""
+        cache_key = -next_index if empty else next_index
+        message = self._round_messages.get(cache_key)
         if message is None:
-            message = self._round[place] = {
+            message = self._round_messages[cache_key] = {
                 "type": "append_entries",
                 "term": term,
                 "number": self.numbers.next(),
                 "commit_index": commit_index,
                 "prev_index": next_index - 1,
                 "prev_term": term_at(self._log, next_index - 1),
-                "entries": [] if empty else _within_bytes(self._log, next_index - self._log[0][1]),
+                "entries": [] if empty else _batch_from(self._log, next_index - first_index(self._log)),
                 "quiet": quiet,
             }
         return message
@@ -219,7 +222,7 @@ class Replication:
             if file is None:
                 return
             transfer = self._transfers[node] = Transfer(file, now, self._chunk_bytes)
-        elif transfer.file.index < self._log[0][1] or transfer.begun_anew >= REFUSALS_MAX:
+        elif transfer.file.index < first_index(self._log) or transfer.restarts >= REFUSALS_MAX:
             file = self._snapshots.newest_file()
             if file is not None and file.index > transfer.file.index:
                 transfer.file.close()
@@ -234,7 +237,7 @@ class Replication:
                 break
 
 
-def _within_bytes(log: Log, start: int) -> list[LogEntry]:
+def _batch_from(log: Log, start: int) -> list[LogEntry]:
     entries: list[LogEntry] = []
     size = 0
     for position in range(start, min(len(log), start + BATCH_ENTRIES_MAX)):

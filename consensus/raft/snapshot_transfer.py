@@ -42,7 +42,7 @@ class Transfer:
     chunk_bytes: int = CHUNK_BYTES
     sent: int = 0
     acknowledged: int = 0
-    begun_anew: int = 0  # how often the follower discarded the file, because it restarted or the file is corrupt
+    restarts: int = 0  # how often the follower discarded the file, because it restarted or the file is corrupt
 
     def chunks(self, now: float) -> list[dict[str, Any]]:
         """Return the chunks to send now, without a term. There are none if the window is full or the read fails."""
@@ -66,7 +66,7 @@ class Transfer:
             self.progress_at = now
         elif offset < self.acknowledged:  # the follower started over
             self.sent = offset
-            self.begun_anew += 1
+            self.restarts += 1
         self.acknowledged = offset
         self.sent = max(self.sent, offset)
 

@@ -1,4 +1,4 @@
-"""Merges calls of the same kind into one command, and gives each call its part of the answer (pure).
+"""Merges ledger calls of the same kind into one command, and gives each call its part of the answer (pure).
 
 On every node, one command with 32 keys is much cheaper to apply than 32 commands with one key. Calls that are answered
 per key (claim, release, fail) therefore share a command, unless a key would appear twice. Calls of the same kind on the
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from quorate.consensus.ledger.commands import Opcode
 
@@ -28,22 +28,27 @@ class MergeableCommand:
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerPlace:
-    """Locates a call's answer: the whole answer of `command`, or its rows at `places` if the command is shared."""
+class AnswerLocation:
+    """Locates a call's answer: the whole answer of `command`, or its rows at `rows` if the command is shared."""
 
     command: int
     shared: bool = False
-    places: Sequence[int] = ()
+    rows: Sequence[int] = ()
     stride: int = 0
 
     def of(self, answers: Sequence[Any]) -> Any:
         answer = answers[self.command]
         if not self.shared or isinstance(answer, dict):
             return answer
-        if len(self.places) == 1:
-            start = self.places[0] * self.stride
+        if len(self.rows) == 1:
+            start = self.rows[0] * self.stride
             return answer[start : start + self.stride]
-        return [value for place in self.places for value in answer[place * self.stride : (place + 1) * self.stride]]
+        return [value for row in self.rows for value in answer[row * self.stride : (row + 1) * self.stride]]
+
+
+class _MergedCommand(NamedTuple):
+    position: int  # among the entry's commands
+    pairs: dict[int, int]  # the number that goes with each key
 
 
 class CommandBatch:
@@ -52,43 +57,43 @@ class CommandBatch:
     def __init__(self, session: int) -> None:
         self._session = session
         self._commands: list[list[Any]] = []
-        self._members: list[tuple[int, MergeableCommand | None]] = []
-        self._open: dict[Opcode, tuple[int, dict[int, int]]] = {}
-        self._shared: list[tuple[int, dict[int, int]]] = []
+        self._calls: list[tuple[int, MergeableCommand | None]] = []  # per call: its command's position, and its part
+        self._open: dict[Opcode, _MergedCommand] = {}  # the merged commands that further calls may join
+        self._merged: list[_MergedCommand] = []
 
     def add(self, command: list[Any]) -> None:
         self._open.pop(command[0], None)  # later calls of this kind must not be merged ahead of this one
-        self._members.append((len(self._commands), None))
+        self._calls.append((len(self._commands), None))
         self._commands.append(command)
 
-    def add_mergeable(self, wanted: MergeableCommand) -> None:
-        shared = self._open.get(wanted.opcode)
+    def add_mergeable(self, part: MergeableCommand) -> None:
+        shared = self._open.get(part.opcode)
         if (
             shared is None
-            or len(shared[1]) + len(wanted.pairs) > MERGED_KEYS_MAX
-            or any(key in shared[1] for key, _ in wanted.pairs)
+            or len(shared.pairs) + len(part.pairs) > MERGED_KEYS_MAX
+            or any(key in shared.pairs for key, _ in part.pairs)
         ):
-            shared = self._open[wanted.opcode] = (len(self._commands), {})
-            self._shared.append(shared)
-            self._commands.append([wanted.opcode, self._session, []])
-        shared[1].update(wanted.pairs)
-        self._members.append((shared[0], wanted))
+            shared = self._open[part.opcode] = _MergedCommand(len(self._commands), {})
+            self._merged.append(shared)
+            self._commands.append([part.opcode, self._session, []])
+        shared.pairs.update(part.pairs)
+        self._calls.append((shared.position, part))
 
-    def finish(self) -> tuple[list[list[Any]], list[AnswerPlace]]:
+    def finish(self) -> tuple[list[list[Any]], list[AnswerLocation]]:
         """Return the commands, and the location of each call's answer in the order in which the calls were added."""
-        ranks: dict[int, dict[int, int]] = {}
-        for place, numbers in self._shared:
+        rows_by_command: dict[int, dict[int, int]] = {}
+        for position, numbers in self._merged:
             keys = sorted(numbers)
-            flat: list[int] = self._commands[place][2]
-            before = 0
+            flat: list[int] = self._commands[position][2]
+            previous_key = 0  # keys are encoded as gaps; see `ledger/commands.py`
             for key in keys:
-                flat += (key - before, numbers[key])
-                before = key
-            ranks[place] = {key: rank for rank, key in enumerate(keys)}
-        places = [
-            AnswerPlace(command)
-            if wanted is None
-            else AnswerPlace(command, True, [ranks[command][key] for key, _ in wanted.pairs], wanted.stride)
-            for command, wanted in self._members
+                flat += (key - previous_key, numbers[key])
+                previous_key = key
+            rows_by_command[position] = {key: row for row, key in enumerate(keys)}
+        locations = [
+            AnswerLocation(command)
+            if part is None
+            else AnswerLocation(command, True, [rows_by_command[command][key] for key, _ in part.pairs], part.stride)
+            for command, part in self._calls
         ]
-        return self._commands, places
+        return self._commands, locations

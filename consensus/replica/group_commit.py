@@ -1,4 +1,4 @@
-"""Batches calls into Raft entries and distributes the answers (pure; the time is an argument).
+"""Batches ledger calls into Raft entries and distributes the answers (pure; the time is an argument).
 
 Calls accumulate while entries are in flight, so a busy group commits many calls together and an idle group commits each
 one immediately. Calls of the same kind share a command (`command_batch.py`). An unanswered entry is proposed again
@@ -21,7 +21,7 @@ from quorate.consensus.errors import ConsensusError, NoQuorum, OutcomeUnknown, R
 from quorate.consensus.ledger.commands import ENTRY_BYTES_MAX, Entry, Opcode, encode_entry
 from quorate.consensus.ledger.refusals import RefusalCode, has_code
 from quorate.consensus.raft.membership import MEMBERSHIP
-from quorate.consensus.replica.command_batch import AnswerPlace, CommandBatch, MergeableCommand
+from quorate.consensus.replica.command_batch import AnswerLocation, CommandBatch, MergeableCommand
 
 WINDOW_ENTRIES_MAX = 16
 ENTRY_CALLS_MAX = 1024
@@ -34,7 +34,7 @@ UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger stores all answers fro
 UNKNOWN_KEPT_S = 60.0
 # With `--sync interval`, a power failure may lose these commands. docs/develop/consensus.md describes the recovery.
 LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
-REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
+REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"  # entry prefixes: whether the flush may be deferred
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -63,9 +63,9 @@ class Call:
 
 
 @dataclass(slots=True, kw_only=True)
-class _InFlight:
+class _InFlightEntry:
     calls: dict[int, Call]  # the calls that still wait for an answer, by position in the entry
-    places: list[AnswerPlace]  # the location of each call's answer, by position
+    locations: list[AnswerLocation]  # the location of each call's answer, by position
     data: bytes
     repeat_at: float
     wait_s: float = REPEAT_FIRST_S
@@ -74,22 +74,26 @@ class _InFlight:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Unknown:
+class _UnknownEntry:
+    """An entry whose outcome a caller did not learn, kept for `repeat`. `answers` is set if they arrive late."""
+
     data: bytes
-    places: list[AnswerPlace]
+    locations: list[AnswerLocation]
     answers: list[Any] | None
     kept_until: float
 
 
 @dataclass(slots=True)
 class GroupCommit:
+    """The calls of one process. `proposer` is its random ID, and entries are tracked by their sequence number."""
+
     proposer: int
     session: int | None = None
     waiting: deque[Call] = field(default_factory=deque)
     waiting_bytes: int = 0
-    in_flight: dict[int, _InFlight] = field(default_factory=dict)
+    in_flight: dict[int, _InFlightEntry] = field(default_factory=dict)
     next_seq: int = 1
-    unknown: dict[int, _Unknown] = field(default_factory=dict)
+    unknown: dict[int, _UnknownEntry] = field(default_factory=dict)
     _proposed_at: float = float("-inf")
     _check_at: float = float("inf")  # a lower bound on the next deadline
 
@@ -131,24 +135,24 @@ class GroupCommit:
             entry.calls[position] = call
             self._check_at = min(self._check_at, call.deadline)
         elif kept is not None and kept.answers is not None:
-            _finish(call, kept.places[position].of(kept.answers))
+            _finish(call, kept.locations[position].of(kept.answers))
         elif kept is not None:
             del self.unknown[seq]
-            self.in_flight[seq] = _InFlight(
-                calls={position: call}, places=kept.places, data=kept.data, repeat_at=now, unknown=True
+            self.in_flight[seq] = _InFlightEntry(
+                calls={position: call}, locations=kept.locations, data=kept.data, repeat_at=now, unknown=True
             )
             self._check_at = min(self._check_at, call.deadline)
 
     def propose(self, now: float, time_ms: int) -> list[bytes]:
         """Return the new entries and due repeats, all of which must be proposed. Call only while a leader is known."""
-        out: list[bytes] = []
+        entries: list[bytes] = []
         for entry in self.in_flight.values():
             if entry.repeat_at <= now:
                 entry.wait_s = min(entry.wait_s * 2, REPEAT_LAST_S)
                 entry.repeat_at = now + entry.wait_s
-                out.append(entry.data)
+                entries.append(entry.data)
         if self.gathers(now):
-            return out
+            return entries
         while self.waiting and len(self.in_flight) < WINDOW_ENTRIES_MAX:
             calls = self._gather()
             if not calls:
@@ -156,8 +160,8 @@ class GroupCommit:
             self._proposed_at = now
             data = self._entry(calls, now, time_ms)
             if data is not None:
-                out.append(data)
-        return out
+                entries.append(data)
+        return entries
 
     def _entry(self, calls: list[Call], now: float, time_ms: int) -> bytes | None:
         """Encode the calls as an entry and track it. If they cannot be encoded, refuse them and return `None`."""
@@ -167,7 +171,7 @@ class GroupCommit:
                 batch.add(call.command(self.session or 0))
             else:
                 batch.add_mergeable(call.mergeable)
-        commands, places = batch.finish()
+        commands, locations = batch.finish()
         settled = min(min(self.in_flight, default=seq), min(self.unknown, default=seq))
         try:
             data = encode_entry(Entry(self.proposer, seq, settled, time_ms, commands))
@@ -182,8 +186,12 @@ class GroupCommit:
         else:
             data = REGULAR_URGENT + data
         self.next_seq += 1
-        self.in_flight[seq] = _InFlight(
-            calls=dict(enumerate(calls)), places=places, data=data, repeat_at=now + REPEAT_FIRST_S, session=self.session
+        self.in_flight[seq] = _InFlightEntry(
+            calls=dict(enumerate(calls)),
+            locations=locations,
+            data=data,
+            repeat_at=now + REPEAT_FIRST_S,
+            session=self.session,
         )
         return data
 
@@ -199,8 +207,9 @@ class GroupCommit:
         return len(self.waiting) < sum(len(entry.calls) for entry in self.in_flight.values())
 
     def _gather(self) -> list[Call]:
+        """Take the calls for one entry from the queue. Without a session, take only the call that opens one."""
         calls: list[Call] = []
-        held: list[Call] = []
+        deferred: list[Call] = []
         size = 64
         while self.waiting and len(calls) < ENTRY_CALLS_MAX:
             call = self.waiting[0]
@@ -208,7 +217,7 @@ class GroupCommit:
                 break
             self.waiting.popleft()
             if self.session is None and not call.opens_session:
-                held.append(call)
+                deferred.append(call)
                 continue
             self.waiting_bytes -= call.size_bytes
             if not call.ended:
@@ -216,7 +225,7 @@ class GroupCommit:
                 size += call.size_bytes
                 if call.alone:
                     break
-        self.waiting.extendleft(reversed(held))
+        self.waiting.extendleft(reversed(deferred))
         return calls
 
     def answered(self, seq: int, answers: list[Any] | None, now: float) -> None:
@@ -233,25 +242,25 @@ class GroupCommit:
                 )
             return
         if entry.unknown:
-            self._keep(seq, entry, answers, now)
-        again: list[Call] = []
+            self._keep_unknown(seq, entry, answers, now)
+        to_resend: list[Call] = []
         for position, call in entry.calls.items():
-            place = entry.places[position]
-            answer = place.of(answers)
+            location = entry.locations[position]
+            answer = location.of(answers)
             if not isinstance(answer, dict):
                 call.finish(answer, None)
             elif call.needs_session and has_code(answer, RefusalCode.SESSION_CLOSED) and call.deadline > now:
                 if entry.session == self.session:  # otherwise this is a late answer from an earlier session
                     self.session = None
-                again.append(call)  # it had no effect, so it is sent again in the next session
-            elif place.shared and call.deadline > now:
+                to_resend.append(call)  # it had no effect, so it is sent again in the next session
+            elif location.shared and call.deadline > now:
                 call.mergeable = None  # one of the merged calls is invalid, so each is sent again separately
-                again.append(call)
+                to_resend.append(call)
             else:
                 _finish(call, answer)
-        self.waiting.extendleft(reversed(again))
-        self.waiting_bytes += sum(call.size_bytes for call in again)
-        self._check_at = min([self._check_at, *(call.deadline for call in again)])
+        self.waiting.extendleft(reversed(to_resend))
+        self.waiting_bytes += sum(call.size_bytes for call in to_resend)
+        self._check_at = min([self._check_at, *(call.deadline for call in to_resend)])
 
     def regrouped(self, group: tuple[str, ...], now: float) -> None:
         """End all pending membership changes after the members may have changed, so that none undoes a later change."""
@@ -261,11 +270,12 @@ class GroupCommit:
         for seq, entry in list(self.in_flight.items()):
             if entry.data.startswith(MEMBERSHIP):
                 del self.in_flight[seq]
-                self._keep(seq, entry, None, now)
+                self._keep_unknown(seq, entry, None, now)
                 for call in entry.calls.values():
                     _finish_change(call, group)
 
     def expire(self, now: float) -> None:
+        """End the calls whose deadline has passed, and drop the entries that were kept long enough."""
         if now < self._check_at:
             return
         if any(call.deadline <= now for call in self.waiting):
@@ -278,8 +288,8 @@ class GroupCommit:
                     on_time.append(call)
             self.waiting = on_time
         for seq, entry in list(self.in_flight.items()):
-            late = [position for position, call in entry.calls.items() if call.deadline <= now]
-            for position in late:
+            overdue = [position for position, call in entry.calls.items() if call.deadline <= now]
+            for position in overdue:
                 entry.unknown = True
                 entry.calls.pop(position).finish(
                     None,
@@ -290,7 +300,7 @@ class GroupCommit:
                 )
             if not entry.calls:
                 del self.in_flight[seq]
-                self._keep(seq, entry, None, now)
+                self._keep_unknown(seq, entry, None, now)
         for seq in [seq for seq, kept in self.unknown.items() if kept.kept_until <= now]:
             del self.unknown[seq]
         open_calls = (call for entry in self.in_flight.values() for call in entry.calls.values())
@@ -300,9 +310,9 @@ class GroupCommit:
             min((kept.kept_until for kept in self.unknown.values()), default=float("inf")),
         )
 
-    def _keep(self, seq: int, entry: _InFlight, answers: list[Any] | None, now: float) -> None:
+    def _keep_unknown(self, seq: int, entry: _InFlightEntry, answers: list[Any] | None, now: float) -> None:
         until = now + UNKNOWN_KEPT_S
-        self.unknown[seq] = _Unknown(data=entry.data, places=entry.places, answers=answers, kept_until=until)
+        self.unknown[seq] = _UnknownEntry(data=entry.data, locations=entry.locations, answers=answers, kept_until=until)
         self._check_at = min(self._check_at, until)
         if len(self.unknown) > UNKNOWN_ENTRIES_MAX:
             del self.unknown[min(self.unknown)]
@@ -327,8 +337,8 @@ def _finish(call: Call, answer: Any) -> None:
 
 
 def _finish_change(call: Call, group: tuple[str, ...]) -> None:
-    *_, wanted = call.command(0)
-    if wanted == list(group):
-        call.finish(wanted, None)
+    *_, requested = call.command(0)
+    if requested == list(group):
+        call.finish(requested, None)
     else:
         call.fail(OutcomeUnknown("another membership change may have intervened: check the members and try again"))

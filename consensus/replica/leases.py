@@ -12,16 +12,18 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-LOOK_EVERY_S = 0.5  # how often the leader checks the leases
-LOOKS_APART_S = 2 * LOOK_EVERY_S  # any longer gap between two checks counts as a pause of the leader
+CHECK_EVERY_S = 0.5  # how often the leader checks the leases
+CHECK_GAP_MAX_S = 2 * CHECK_EVERY_S  # any longer gap between two checks counts as a pause of the leader
 NOT_HELD = (0, 0.0)
 
 
 @dataclass(slots=True)
 class LeaseJudge:
+    """The leader's record of when each session was last renewed."""
+
     lease_s: float
     _term: int = 0
-    _looked_at: float = float("-inf")
+    _checked_at: float = float("-inf")
     _seen: dict[int, tuple[int, float]] = field(default_factory=dict)  # by session: renewals, and when first seen
 
     def overdue(self, term: int, open_sessions: Iterable[tuple[int, int]], now: float) -> list[int]:
@@ -32,21 +34,21 @@ class LeaseJudge:
         if term != self._term:
             self._term = term
             self._seen.clear()
-        stood_still_s = max(0.0, now - self._looked_at - LOOKS_APART_S)
-        self._looked_at = now
-        late: list[int] = []
+        paused_s = max(0.0, now - self._checked_at - CHECK_GAP_MAX_S)
+        self._checked_at = now
+        expired: list[int] = []
         seen: dict[int, tuple[int, float]] = {}
         for number, renewals in open_sessions:
-            before, at = self._seen.get(number, (-1, now))
-            at += stood_still_s
-            if before != renewals:
-                at = now
-            elif now - at > self.lease_s:
-                late.append(number)
-                at = now
-            seen[number] = (renewals, at)
+            seen_renewals, seen_at = self._seen.get(number, (-1, now))
+            seen_at += paused_s
+            if seen_renewals != renewals:
+                seen_at = now
+            elif now - seen_at > self.lease_s:
+                expired.append(number)
+                seen_at = now
+            seen[number] = (renewals, seen_at)
         self._seen = seen
-        return late
+        return expired
 
 
 @dataclass(slots=True)

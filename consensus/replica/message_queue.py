@@ -32,8 +32,8 @@ class MessageQueue:
         """Remove and return the oldest messages, as many as may be sent in one tick."""
         taken: list[tuple[str, bytes]] = []
         with self._lock:
-            floor = max(0, self._bytes - TICK_BYTES)
-            while self._bytes > floor:
+            bytes_to_keep = max(0, self._bytes - TICK_BYTES)
+            while self._bytes > bytes_to_keep:
                 taken.append(self._messages.popleft())
                 self._bytes -= len(taken[-1][1]) + OVERHEAD_BYTES
         return taken

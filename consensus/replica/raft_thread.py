@@ -67,10 +67,10 @@ class RaftThread:
         self.failure: BaseException | None = None
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
-        self._held: deque[Call] = deque()  # calls that wait until every member has reported its version
+        self._awaiting_versions: deque[Call] = deque()  # calls that wait until every member has reported its version
         self._messages = MessageQueue()
         self._woken = False
-        self._ended = ""  # the reason, once the thread has ended
+        self._end_reason = ""  # the reason, once the thread has ended
         self._stopping = threading.Event()
         self._successor: str | None = None  # the target of a leadership transfer in progress
         storage = open_storage(
@@ -105,8 +105,8 @@ class RaftThread:
             self._links.close()
             storage.journal._destroy()
             raise
-        for sentence in (*storage.journal.repairs, *storage.snapshots.damaged):
-            LOG.warning("storage_repaired node=%s: %s", node, sentence)
+        for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
+            LOG.warning("storage_repaired node=%s: %s", node, repair)
         self.replica.raft.before_wait = lambda wait_s: wakeups.before_wait(wait_s, time.monotonic())
         if not self.replica.raft.library.members:
             for peer in peers:
@@ -131,11 +131,11 @@ class RaftThread:
         """
         if self.failure is not None or self._stopping.is_set():
             call.fail(Refused(f"the key service of {self.node} is not running"))
-        elif self._calls.qsize() + len(self._held) >= CALLS_MAX:
+        elif self._calls.qsize() + len(self._awaiting_versions) >= CALLS_MAX:
             call.fail(Refused(f"{CALLS_MAX} calls are already queued for the ledger: slow down and try again"))
         else:
             self._calls.put((call, call_id))
-            if self._ended:  # the thread may have drained the queue for the last time before this call was added
+            if self._end_reason:  # the thread may have drained the queue for the last time before this call was added
                 self._refuse_waiting()
                 return
             self._wake()
@@ -157,10 +157,10 @@ class RaftThread:
         """Transfer leadership from another thread. Return false if this node is still the leader after the timeout."""
         deadline, library = time.monotonic() + timeout_s, self.replica.raft.library
         self._successor = successor
-        while (leads := library.is_leader()) and time.monotonic() < deadline and self._thread.is_alive():
+        while (is_leader := library.is_leader()) and time.monotonic() < deadline and self._thread.is_alive():
             time.sleep(STEP_S)
         self._successor = None
-        return not leads
+        return not is_leader
 
     def stop(self) -> None:
         """Stop the thread and end all open calls. A leader first transfers its leadership. This is idempotent."""
@@ -200,11 +200,11 @@ class RaftThread:
             if call_id is not None:
                 self.replica.repeat(call_id, call)
             elif call.opcode:
-                self._held.append(call)
+                self._awaiting_versions.append(call)
             else:
                 self.replica.add(call)
-        if self._held:
-            wait_s = self._release_held(wait_s)
+        if self._awaiting_versions:
+            wait_s = self._release_awaiting(wait_s)
         for peer, data in self._messages.take():
             self._links.send_message(peer, data)
         self.replica.step(0.0 if self._messages or not self._calls.empty() else wait_s)
@@ -214,13 +214,13 @@ class RaftThread:
             else:
                 self.has_session.clear()
 
-    def _release_held(self, wait_s: float) -> float:
+    def _release_awaiting(self, wait_s: float) -> float:
         """Pass on the calls that can be decided or have expired, in order. Return how long the thread may wait."""
         now = time.monotonic()
-        for _ in range(len(self._held)):
-            call = self._held.popleft()
+        for _ in range(len(self._awaiting_versions)):
+            call = self._awaiting_versions.popleft()
             if call.deadline > now and self.replica.awaits_versions(call):
-                self._held.append(call)
+                self._awaiting_versions.append(call)
                 wait_s = min(wait_s, call.deadline - now)
             else:
                 self.replica.add(call)
@@ -229,14 +229,14 @@ class RaftThread:
     def _refuse_waiting(self) -> None:
         with contextlib.suppress(queue.Empty):
             while True:
-                self._calls.get_nowait()[0].fail(Refused(self._ended))
+                self._calls.get_nowait()[0].fail(Refused(self._end_reason))
 
     def _end_calls(self) -> None:
         how = "stopped" if self.failure is None else f"stopped because of an error: {self.failure}"
         reason = f"the key service of {self.node} has {how}"
-        self._ended = reason
+        self._end_reason = reason
         self._refuse_waiting()
-        while self._held:
-            self._held.popleft().fail(Refused(reason))
+        while self._awaiting_versions:
+            self._awaiting_versions.popleft().fail(Refused(reason))
         self.replica.group.end_all(reason)
         self._wakeups.close()

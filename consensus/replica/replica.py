@@ -28,7 +28,7 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.membership import MEMBERSHIP
 from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.replica.group_commit import GATHER_S, REGULAR_URGENT, Call, GroupCommit
-from quorate.consensus.replica.leases import LOOK_EVERY_S, LeaseJudge, OwnLease
+from quorate.consensus.replica.leases import CHECK_EVERY_S, LeaseJudge, OwnLease
 from quorate.consensus.replica.snapshot_job import SnapshotJob
 from quorate.consensus.replica.state_hashes import StateHashes
 from quorate.consensus.storage.directory import Storage
@@ -39,7 +39,7 @@ from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL
 from quorate.consensus.transport.links import Links
 
 PING_EVERY_S = 1.0
-REGULAR = REGULAR_URGENT[:1]
+REGULAR = REGULAR_URGENT[:1]  # the first byte of every ledger entry except a membership change
 
 
 class Replica:
@@ -71,18 +71,18 @@ class Replica:
         self.peer_status: dict[str, tuple[float, bytes]] = {}
         self.round_trips_ms: dict[str, float] = {}
         self._clock, self._wall, self._links = clock, wall, links
-        self._judge = LeaseJudge(config.lease_s + config.lease_margin_s)
+        self._lease_tracker = LeaseJudge(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0
         self._opening = False
-        self._renew_at = self._judge_at = self._ping_at = float("-inf")
+        self._renew_at = self._check_at = self._ping_at = float("-inf")
         start = storage.snapshots.newest()
         if start is not None:
             self._load(start)
         environment = Environment(node=node, links=links, config=config, clock=clock, rng=rng)
         self.raft = RaftNode(environment, storage, self, start=start, sync=sync)
         self.snapshots = SnapshotJob(
-            storage.snapshots, background, config, index=1 if start is None else start.head.last[1], now=clock()
+            storage.snapshots, background, config, index=1 if start is None else start.head.index, now=clock()
         )
 
     @property
@@ -111,9 +111,9 @@ class Replica:
             self._keep_session(now)
             for command in self.group.propose(now, int(self._wall() * 1000)):
                 self.raft.proposals.add(command, self.raft.library.last_applied)
-        if now >= self._judge_at:
-            self._judge_at = now + LOOK_EVERY_S
-            self._judge_leases(now)
+        if now >= self._check_at:
+            self._check_at = now + CHECK_EVERY_S
+            self._check_leases_and_hashes(now)
         if now >= self._ping_at:
             self._ping_at = now + PING_EVERY_S
             self._ping(now)
@@ -176,12 +176,12 @@ class Replica:
             return None
         members = self.raft.library.members
         known = {**self.peer_opcodes, self.node: self.newest_opcode}
-        silent = [member for member in members if member not in known]
+        unreported = [member for member in members if member not in known]
         older = [member for member in members if known.get(member, opcode) < opcode]
         if older:
             return Refused(f"{', '.join(older)} runs a version that does not support this command: upgrade it first")
-        if silent or not members:
-            who = ", ".join(silent) or "the group"
+        if unreported or not members:
+            who = ", ".join(unreported) or "the group"
             return NoQuorum(
                 f"{who} did not report a version in time, and every member must support this command: start all members"
             )
@@ -193,8 +193,8 @@ class Replica:
             self.ledger.load(snapshot.sections)
         except (ValueError, TypeError, KeyError, IndexError) as error:
             raise DataDirectoryError(
-                f"the snapshot at entry {snapshot.head.last[1]} of {self.node} was written by a version that this program "
-                f"cannot read ({error}): run the version that wrote it, or {REJOIN}"
+                f"the snapshot at entry {snapshot.head.index} of {self.node} was written by a version that this "
+                f"program cannot read ({error}): run the version that wrote it, or {REJOIN}"
             ) from error
         self._exclude_old_peers()
 
@@ -207,18 +207,19 @@ class Replica:
     # -- this node's session, and the leases of all sessions
 
     def _keep_session(self, now: float) -> None:
+        """Open a session if this node has none, or renew it when that is due."""
         if self.group.session is None:
             if not self._opening:
                 self._opening = True
                 nonce = self.ledger.sessions.next_nonce(self.node)
                 command = [Opcode.OPEN_SESSION, self.node, nonce]
-                self._internal(command, self._opened(now), now, opens_session=True)
+                self._add_internal_call(command, self._on_opened(now), now, opens_session=True)
         elif now >= self._renew_at:
             self._renew_at = now + self.config.lease_s / 4
             session = self.group.session
-            self._internal([Opcode.RENEW, session], self._renewed(session, now), now)
+            self._add_internal_call([Opcode.RENEW, session], self._on_renewed(session, now), now)
 
-    def _internal(
+    def _add_internal_call(
         self,
         command: list[Any],
         end: Callable[[Any, ConsensusError | None], None],
@@ -229,7 +230,7 @@ class Replica:
         deadline = now + self.config.lease_s
         self.group.add_first(Call(command=lambda _: command, end=end, deadline=deadline, opens_session=opens_session))
 
-    def _opened(self, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
+    def _on_opened(self, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
         def end(number: Any, error: ConsensusError | None) -> None:
             self._opening = False
             if error is None:
@@ -239,7 +240,7 @@ class Replica:
 
         return end
 
-    def _renewed(self, session: int, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
+    def _on_renewed(self, session: int, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
         def end(_: Any, error: ConsensusError | None) -> None:
             if error is None:
                 self.lease.renewed(session, sent_at)
@@ -250,15 +251,17 @@ class Replica:
 
         return end
 
-    def _judge_leases(self, now: float) -> None:
+    def _check_leases_and_hashes(self, now: float) -> None:
         if self.raft.library.is_leader():
-            opened = [(number, session.renewals) for number, session in self.ledger.sessions.items() if session.open]
-            for number in self._judge.overdue(self.raft.library.term, opened, now):
-                command = [Opcode.CLOSE_SESSION, number, dict(opened)[number]]
-                self._internal(command, lambda _answer, _error: None, now)
-        differs = self.hashes.verdict(self.raft.library.members)
-        if differs is not None:
-            raise RuntimeError(differs)
+            open_sessions = [
+                (number, session.renewals) for number, session in self.ledger.sessions.items() if session.open
+            ]
+            for number in self._lease_tracker.overdue(self.raft.library.term, open_sessions, now):
+                command = [Opcode.CLOSE_SESSION, number, dict(open_sessions)[number]]
+                self._add_internal_call(command, lambda _answer, _error: None, now)
+        divergence = self.hashes.verdict(self.raft.library.members)
+        if divergence is not None:
+            raise RuntimeError(divergence)
 
     def _ping(self, now: float) -> None:
         hashes = [list(pair) for pair in self.hashes.recent()]

@@ -14,13 +14,14 @@ from concurrent.futures import Executor, Future
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.ledger.machine import LedgerMachine
+from quorate.consensus.raft.append_check import first_index
 from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, SnapshotWriter
 
 LOG = logging.getLogger("quorate.consensus")
 SECTIONS_WAITING_MAX = 8  # submitted to the executor but not yet written
-SECTIONS_A_TICK = 1  # serializing one takes a few milliseconds at most
+SECTIONS_PER_TICK = 1  # serializing one takes a few milliseconds at most
 RETRY_S = 5.0  # after a full disk
 
 
@@ -30,24 +31,24 @@ class SnapshotJob:
     ) -> None:
         """`index` is the index of the snapshot from which the node started, or 1 if there was none."""
         self._store, self._background, self._config = store, background, config
-        self._begun_at = now
+        self._started_at = now
         self._retry_at = float("-inf")
         self._last_index = index
-        self._wanted = False
+        self._requested = False
         self._writer: SnapshotWriter | None = None
         self._sections: Iterator[tuple[str, bytes]] | None = None
         self._index = 0
-        self._waiting: deque[Future[None]] = deque()
+        self._pending_writes: deque[Future[None]] = deque()
         self._finish: Future[None] | None = None
 
     def want(self) -> None:
         """Request a snapshot as soon as any new entry has been applied."""
         if self._writer is None:
-            self._wanted = True
+            self._requested = True
 
     def is_busy(self) -> bool:
         """Return whether the next tick has a section to serialize and therefore should not wait."""
-        return self._sections is not None and len(self._waiting) < SECTIONS_WAITING_MAX
+        return self._sections is not None and len(self._pending_writes) < SECTIONS_WAITING_MAX
 
     def step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
         """Advance the snapshot, and return its index once when it is finished.
@@ -59,16 +60,16 @@ class SnapshotJob:
         except DiskFull as full:
             LOG.error("snapshot_put_off: %s; retrying in %g s", full, RETRY_S)
             self.abort()
-            self._begun_at = now - self._config.snapshot_every_s + RETRY_S
+            self._started_at = now - self._config.snapshot_every_s + RETRY_S
             self._retry_at = now + RETRY_S
             return None
 
     def _step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
-        while self._waiting and self._waiting[0].done():
-            self._waiting.popleft().result()
+        while self._pending_writes and self._pending_writes[0].done():
+            self._pending_writes.popleft().result()
         if self._finish is not None:
             # A section may have failed since the loop above. Its error must be raised first, as it is the cause.
-            if self._waiting or not self._finish.done():
+            if self._pending_writes or not self._finish.done():
                 return None
             self._finish.result()
             finished, self._last_index = self._index, self._index
@@ -79,31 +80,31 @@ class SnapshotJob:
                 self._begin(raft, ledger, now)
             return None
         assert self._sections is not None
-        for _ in range(SECTIONS_A_TICK):
-            if len(self._waiting) >= SECTIONS_WAITING_MAX:
+        for _ in range(SECTIONS_PER_TICK):
+            if len(self._pending_writes) >= SECTIONS_WAITING_MAX:
                 break
             section = next(self._sections, None)
             if section is None:
                 self._sections = None
                 self._finish = self._background.submit(self._writer.finish)
                 break
-            self._waiting.append(self._background.submit(self._writer.write_section, *section))
+            self._pending_writes.append(self._background.submit(self._writer.write_section, *section))
         return None
 
     def _is_due(self, raft: RaftNode, now: float) -> bool:
-        new = raft.library.last_applied - self._last_index
-        if new <= 0:
-            self._begun_at = max(self._begun_at, now - self._config.snapshot_every_s / 2)
+        new_entries = raft.library.last_applied - self._last_index
+        if new_entries <= 0:
+            self._started_at = max(self._started_at, now - self._config.snapshot_every_s / 2)
             return False
         every_s, entries = self._config.snapshot_every_s, self._config.snapshot_entries
-        return self._wanted or new >= entries or now - self._begun_at >= every_s
+        return self._requested or new_entries >= entries or now - self._started_at >= every_s
 
     def _begin(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> None:
         log, index = raft.log.journal, raft.library.last_applied
-        position = index - log[0][1]
+        position = index - first_index(log)
         if position < 1:
             return
-        self._wanted, self._begun_at, self._index = False, now, index
+        self._requested, self._started_at, self._index = False, now, index
         head = SnapshotHead(last=log[position], before=log[position - 1], members=raft.members_at(index))
         self._writer = self._store.writer(head)
         self._sections = iter(ledger.freeze())
@@ -111,6 +112,6 @@ class SnapshotJob:
     def abort(self) -> None:
         """Discard the unfinished snapshot. Its file is removed after the pending writes have ended."""
         writer, self._writer, self._sections, self._finish = self._writer, None, None, None
-        self._waiting.clear()
+        self._pending_writes.clear()
         if writer is not None:
             self._background.submit(writer.abort)

@@ -29,7 +29,7 @@ class StateHashes:
 
     def recent(self) -> list[tuple[int, bytes]]:
         """Return this node's newest checkpoints, for the next ping."""
-        own = [(index, told[self._node]) for index, told in sorted(self._told.items()) if self._node in told]
+        own = [(index, by_node[self._node]) for index, by_node in sorted(self._told.items()) if self._node in by_node]
         return own[-4:]
 
     def heard(self, node: str, index: int, state_hash: bytes) -> None:
@@ -42,11 +42,11 @@ class StateHashes:
 
     def verdict(self, group: Collection[str]) -> str | None:
         """Return an error message if a quorum agrees on a hash that differs from this node's, otherwise `None`."""
-        for index, told in self._told.items():
-            own = told.get(self._node)
-            if own is None or len(set(told.values())) < 2:
+        for index, by_node in self._told.items():
+            own = by_node.get(self._node)
+            if own is None or len(set(by_node.values())) < 2:
                 continue
-            counts = Counter(state_hash for node, state_hash in told.items() if node in group)
+            counts = Counter(state_hash for node, state_hash in by_node.items() if node in group)
             common, count = counts.most_common(1)[0] if counts else (own, 0)
             if common != own and is_majority(count, group):
                 return (

@@ -97,9 +97,9 @@ def open_storage(
 
     `founders` is used only on the first start. An unusable directory raises `DataDirectoryError`.
     """
-    asked = _Identity(founders=tuple(founders), sync=sync, boot_id=boot_id, must_catch_up=True)
+    requested = _Identity(founders=tuple(founders), sync=sync, boot_id=boot_id, must_catch_up=True)
     try:
-        return _open(disk, asked, cluster, node, segment_bytes_max)
+        return _open(disk, requested, cluster, node, segment_bytes_max)
     except DataDirectoryError as error:
         if isinstance(disk, DirectoryDisk):
             raise DataDirectoryError(f"data directory {disk}: {error}") from error
@@ -110,17 +110,17 @@ def open_storage(
         raise
 
 
-def _open(disk: Disk, asked: _Identity, cluster: str, node: str, segment_bytes_max: int) -> Storage:
+def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_bytes_max: int) -> Storage:
     names = set(disk.names())
     _refuse_old_layout(names)
     reserve = Reserve(disk)
     if IDENTITY_NAME not in names:
-        _first_start(disk, names, asked, cluster, node)
+        _first_start(disk, names, requested, cluster, node)
     stored = _read_identity(disk, cluster, node)
     _refuse_missing(disk)
-    interval = SyncMode.INTERVAL in (asked.sync, stored.sync)
-    must_catch_up = stored.must_catch_up or (interval and asked.boot_id != stored.boot_id)
-    current = replace(stored, sync=asked.sync, boot_id=asked.boot_id, must_catch_up=must_catch_up)
+    interval = SyncMode.INTERVAL in (requested.sync, stored.sync)
+    must_catch_up = stored.must_catch_up or (interval and requested.boot_id != stored.boot_id)
+    current = replace(stored, sync=requested.sync, boot_id=requested.boot_id, must_catch_up=must_catch_up)
     if current != stored:
         _replace_identity(disk, reserve, current, cluster, node)
     for name in (_IDENTITY_NEW_NAME, FIRST_START_NAME):
@@ -145,12 +145,14 @@ def _open(disk: Disk, asked: _Identity, cluster: str, node: str, segment_bytes_m
 
 
 def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str, node: str) -> None:
-    ours = [name for name in names if name in SLOT_NAMES or is_segment(name) or is_snapshot(name)]
+    existing = [name for name in names if name in SLOT_NAMES or is_segment(name) or is_snapshot(name)]
     if FIRST_START_NAME in names:
-        for name in ours:
+        for name in existing:
             disk.remove(name)
-    elif ours:
-        raise DataDirectoryError(f"the identity file is missing although {min(ours)} exists: restore it, or {REJOIN}")
+    elif existing:
+        raise DataDirectoryError(
+            f"the identity file is missing although {min(existing)} exists: restore it, or {REJOIN}"
+        )
     else:
         disk.create(FIRST_START_NAME).close()
     disk.sync_directory()
@@ -224,10 +226,10 @@ def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
         if newest is None and not journal.is_blank:
             raise DataDirectoryError(f"the journal was emptied for a snapshot that is missing: restore it, or {REJOIN}")
         return
-    first, reached = journal[0][1], 0 if newest is None else newest.head.last[1]
-    if first > reached + 1:
-        told = " ".join(snapshots.damaged) or "A snapshot is missing."
+    first, snapshot_index = journal[0][1], 0 if newest is None else newest.head.index
+    if first > snapshot_index + 1:
+        details = " ".join(snapshots.damaged) or "A snapshot is missing."
         raise DataDirectoryError(
-            f"the journal begins at entry {first}, but the snapshots reach only to entry {reached}. "
-            f"{told} Restore the snapshot, or {REJOIN}"
+            f"the journal begins at entry {first}, but the snapshots reach only to entry {snapshot_index}. "
+            f"{details} Restore the snapshot, or {REJOIN}"
         )

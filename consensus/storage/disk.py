@@ -23,11 +23,11 @@ _NO_DESCRIPTOR = {errno.EMFILE, errno.ENFILE}
 class DiskFull(OSError):
     """There is no disk space, quota or file descriptor for a write. Nothing was lost, and the call may be retried."""
 
-    def __init__(self, what: str, cause: OSError) -> None:
-        why, do = "the disk is full", "free some disk space"
+    def __init__(self, context: str, cause: OSError) -> None:
+        problem, remedy = "the disk is full", "free some disk space"
         if cause.errno in _NO_DESCRIPTOR:
-            why, do = "this process cannot open any more files", "raise the limit of open files"
-        super().__init__(cause.errno, f"{why}: {what}; {do} and the node will continue")
+            problem, remedy = "this process cannot open any more files", "raise the limit of open files"
+        super().__init__(cause.errno, f"{problem}: {context}; {remedy} and the node will continue")
 
 
 class DiskFailed(OSError):
@@ -99,11 +99,11 @@ class DirectoryDisk:
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
         with (self._path / name).open("rb", buffering=0) as file:
             file.seek(offset)
-            wanted = os.fstat(file.fileno()).st_size - offset if size_bytes is None else size_bytes
+            remaining = os.fstat(file.fileno()).st_size - offset if size_bytes is None else size_bytes
             parts = []
-            while wanted > 0 and (part := file.read(wanted)):
+            while remaining > 0 and (part := file.read(remaining)):
                 parts.append(part)
-                wanted -= len(part)
+                remaining -= len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def open(self, name: str) -> DiskFile:

@@ -79,7 +79,9 @@ class Journal:
         self._written = 0  # the number of bytes of `_batch` that have been written
         self._synced_bytes = found.end_bytes
         self._roll_wanted = False
-        self._born: tuple[Segment, Header, DiskFile] | None = None  # the next segment, until the vote slots record it
+        self._next_segment: tuple[Segment, Header, DiskFile] | None = (
+            None  # the next segment, until the vote slots record it
+        )
         self._closed = False
         self.unsynced = False
         self.synced_index = self._entries[-1][1] if self._entries else 0
@@ -140,7 +142,7 @@ class Journal:
         """Flush all added entries to disk, if there are any. Raise `DiskFull`, which may be retried, or `OSError`."""
         if not self.unsynced and self._broken is None:
             return
-        with self._judging_errors():
+        with self._handling_errors():
             self._write()
             self._sync_batch()
             self._seal()
@@ -148,7 +150,7 @@ class Journal:
 
     def write(self) -> None:
         """Write all added entries, so that they survive a crash but not a power failure. Errors are as for `sync`."""
-        with self._judging_errors():
+        with self._handling_errors():
             if self._pending or self._written < len(self._batch):
                 self._write()
 
@@ -157,7 +159,7 @@ class Journal:
         dropped = list(droppable(self._segments, index))
         if not dropped:
             return
-        with self._judging_errors():
+        with self._handling_errors():
             self._write_vote(replace(self._vote(), first_segment=dropped[-1].number + 1))
             for segment in dropped:
                 self._disk.remove(segment.name)
@@ -173,19 +175,20 @@ class Journal:
             if self._broken is None:
                 with contextlib.suppress(DiskFull):  # entries that cannot be flushed were never acknowledged
                     self.sync()
-                    with self._judging_errors():
+                    with self._handling_errors():
                         self._write_vote(self._vote())
         finally:
             self._file.close()
             self._votes.close()
-            if self._born is not None:
-                self._born[2].close()
+            if self._next_segment is not None:
+                _, _, file = self._next_segment
+                file.close()
 
     # -- term and vote
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         """Store the term and vote, and flush both slots. Errors are as for `sync`, and leave the old vote in effect."""
-        with self._judging_errors():
+        with self._handling_errors():
             self._write_vote(replace(self._vote(), term=term, voted_for=votedForNodeId))
 
     def getCurrentTerm(self) -> int:
@@ -226,18 +229,18 @@ class Journal:
 
     def _roll(self) -> None:
         """Start a new segment. The vote slots must record it before any entry is written to it."""
-        if self._born is None:
+        if self._next_segment is None:
             first = next((index for kind, index, _, _ in self._pending if kind == KIND_ENTRY), 0)
-            self._born = create_segment(
+            self._next_segment = create_segment(
                 self._disk,
                 number=self._segments[-1].number + 1,
                 first_index=first,
                 cluster=self._cluster,
                 node=self._node,
             )
-        segment, header, file = self._born
+        segment, header, file = self._next_segment
         self._write_vote(replace(self._vote(), last_segment=segment.number, synced_bytes=header.size_bytes))
-        self._born = None
+        self._next_segment = None
         self._file.close()
         self._file = file
         self._segments.append(segment)
@@ -263,7 +266,7 @@ class Journal:
             self._file.write(bytes(memoryview(self._batch)[self._written :]))
         except OSError as error:
             if is_full(error):
-                self._cut_back(self._written)
+                self._truncate_batch(self._written)
             raise
         self._written = len(self._batch)
 
@@ -272,7 +275,7 @@ class Journal:
             self._file.sync()
         except OSError as error:
             if is_full(error):  # the flush ran out of space, so any part of the batch may be lost
-                self._cut_back(0)
+                self._truncate_batch(0)
             raise
         self._synced_bytes += len(self._batch)
         self._batch, self._written = bytearray(), 0
@@ -280,7 +283,7 @@ class Journal:
             self.unsynced = False
             self.synced_index = self._entries[-1][1] if self._entries else 0
 
-    def _cut_back(self, written: int) -> None:
+    def _truncate_batch(self, written: int) -> None:
         """Truncate the file after `written` bytes of the batch, so that a retry neither repeats nor skips a byte."""
         try:
             self._file.truncate(self._synced_bytes + written)
@@ -291,10 +294,10 @@ class Journal:
 
     def _seal(self) -> None:
         """Record that everything so far was flushed. The seal is itself flushed with the next batch at the latest."""
-        here = self._synced_bytes
-        self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=here, place=here, seed=self._seed)
-        with contextlib.suppress(DiskFull), self._judging_errors():
-            self._votes.mark_end(self._segments[-1].number, here)
+        offset = self._synced_bytes
+        self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=offset, place=offset, seed=self._seed)
+        with contextlib.suppress(DiskFull), self._handling_errors():
+            self._votes.mark_end(self._segments[-1].number, offset)
             self._write_batch()
 
     def _vote(self) -> Vote:
@@ -310,7 +313,8 @@ class Journal:
             self._votes.write(vote)
 
     @contextlib.contextmanager
-    def _judging_errors(self) -> Iterator[None]:
+    def _handling_errors(self) -> Iterator[None]:
+        """Raise `DiskFull` for a full disk, and make any other `OSError` permanent."""
         if self._broken is not None:
             raise self._broken
         try:

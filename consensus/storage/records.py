@@ -1,4 +1,4 @@
-"""The file formats, and the scan that validates a journal segment (pure).
+"""The formats of the files in a node's data directory, and the scan that validates a journal segment (pure).
 
 Every file starts with a header: magic number, format version, header length, msgpack `[cluster, node, ...]`, zero
 padding to a multiple of 8, and CRC32C. Future formats must keep this layout, so that a newer version is reported as
@@ -34,12 +34,12 @@ REJOIN = "move the data directory away and restart the node, which then copies t
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
 
 KIND_ENTRY, KIND_CUT, KIND_SEAL = 0, 1, 2
-_MARK = b"QJR"
-_MARK_NUMBER = int.from_bytes(_MARK, "little")
+_MARKER = b"QJR"
+_MARKER_NUMBER = int.from_bytes(_MARKER, "little")
 _RECORD = struct.Struct("<IIQQQI")
 _CHECKED = struct.Struct("<QQQI")
 _LENGTHS = struct.Struct("<II")
-_MARK_OFFSET = _RECORD.size - len(_MARK)
+_MARKER_OFFSET = _RECORD.size - len(_MARKER)
 _PADDING = tuple(bytes(count) for count in range(8))
 _HEADER = struct.Struct("<4sHH")
 _CRC = struct.Struct("<I")
@@ -129,7 +129,7 @@ def record_size_bytes(payload_bytes: int) -> int:
 
 
 def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: int, place: int, seed: int) -> bytes:
-    checked = _CHECKED.pack(index, term, batch, kind | _MARK_NUMBER << 8) + payload
+    checked = _CHECKED.pack(index, term, batch, kind | _MARKER_NUMBER << 8) + payload
     checksum = crc32c(checked, (seed + place) & _32_BITS)
     return _LENGTHS.pack(len(payload), checksum) + checked + _PADDING[-(_RECORD.size + len(payload)) & 7]
 
@@ -155,15 +155,15 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
     unpack, header_bytes, view, append = _RECORD.unpack_from, _RECORD.size, memoryview(data), entries.append
     expected = entries[-1][1] + 1 if entries else None
     while place + header_bytes <= size:
-        length, checksum, index, term, _, word = unpack(data, place)
+        length, checksum, index, term, _, marker_and_kind = unpack(data, place)
         start = place + header_bytes
         end = start + length
-        following = (end + 7) & -8
-        if word >> 8 != _MARK_NUMBER or length > RECORD_BYTES_MAX or following > size:
+        next_record = (end + 7) & -8
+        if marker_and_kind >> 8 != _MARKER_NUMBER or length > RECORD_BYTES_MAX or next_record > size:
             break
         if crc32c(view[place + 8 : end], (seed + place) & _32_BITS) != checksum:
             break
-        kind = word & 0xFF
+        kind = marker_and_kind & 0xFF
         if kind == KIND_ENTRY:
             if index != expected and expected is not None:
                 raise Damaged(place, f"entry {index} follows entry {expected - 1}")
@@ -177,22 +177,22 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
             expected = entries[-1][1] + 1 if entries else None
         elif kind != KIND_SEAL:
             raise Damaged(place, f"its record has the unknown kind {kind}")
-        place = following
+        place = next_record
     proof = _find_proof(data, place, seed) if place < size else None
     return Scan(good_bytes=place, last_index=last_index, sealed=kind == KIND_SEAL, proof=proof)
 
 
-def _find_proof(data: bytes, bad: int, seed: int) -> int | None:
-    """Return the offset of a valid record whose batch started after offset `bad`, if there is one."""
+def _find_proof(data: bytes, invalid_at: int, seed: int) -> int | None:
+    """Return the offset of a valid record whose batch started after offset `invalid_at`, if there is one."""
     view = memoryview(data)
-    found = data.find(_MARK, bad)
+    found = data.find(_MARKER, invalid_at)
     while found >= 0:
-        place = found - _MARK_OFFSET
-        if place >= bad and place % 8 == 0:
+        place = found - _MARKER_OFFSET
+        if place >= invalid_at and place % 8 == 0:
             length, checksum, _, _, batch, _ = _RECORD.unpack_from(data, place)
             end = place + _RECORD.size + length
-            plausible = bad < batch and length <= RECORD_BYTES_MAX and end <= len(data)
+            plausible = invalid_at < batch and length <= RECORD_BYTES_MAX and end <= len(data)
             if plausible and crc32c(view[place + 8 : end], (seed + place) & _32_BITS) == checksum:
                 return place
-        found = data.find(_MARK, found + 1)
+        found = data.find(_MARKER, found + 1)
     return None

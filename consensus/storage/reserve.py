@@ -13,7 +13,7 @@ class Reserve:
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._present = RESERVE_NAME in disk.names() and disk.size_bytes(RESERVE_NAME) == RESERVE_BYTES
-        self._tries_later = 0
+        self._calls_until_retry = 0
 
     def release(self) -> bool:
         """Delete the file to free its space. Return false if it was already gone."""
@@ -28,8 +28,8 @@ class Reserve:
         """Recreate the file if it is missing and there is space. Errors other than a full disk raise `OSError`."""
         if self._present:
             return
-        if self._tries_later > 0:
-            self._tries_later -= 1
+        if self._calls_until_retry > 0:
+            self._calls_until_retry -= 1
             return
         if RESERVE_NAME in self._disk.names():
             self._disk.remove(RESERVE_NAME)
@@ -44,7 +44,7 @@ class Reserve:
         except OSError as error:
             if not is_full(error):
                 raise
-            self._tries_later = _CALLS_BETWEEN_TRIES
+            self._calls_until_retry = _CALLS_BETWEEN_TRIES
             if RESERVE_NAME in self._disk.names():
                 self._disk.remove(RESERVE_NAME)
             return

@@ -63,7 +63,7 @@ def create_segment(
 
 
 @dataclass(slots=True, kw_only=True)
-class Found:
+class RecoveredJournal:
     """The journal as it is on disk. `end_bytes`, `header` and `sealed` belong to the last segment."""
 
     segments: list[Segment]
@@ -74,14 +74,14 @@ class Found:
     repairs: list[str]
 
 
-def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Found:
+def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> RecoveredJournal:
     """Read, validate and repair the segments, without flushing them. Raise `DataDirectoryError` on corruption."""
     repairs: list[str] = []
     names = _names(disk)
     for number in sorted(names):
         if number < expected.first_segment:
             disk.remove(names.pop(number))  # compaction had dropped it, but the deletion did not reach the disk
-    _remove_unborn(disk, names, expected, cluster, node, repairs)
+    _remove_unfinished(disk, names, expected, cluster, node, repairs)
     for number in range(expected.first_segment, expected.last_segment + 1):
         if number not in names:
             raise DataDirectoryError(f"segment {number} of the journal is missing: restore it, or {REJOIN}")
@@ -98,8 +98,8 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Fou
         if result.good_bytes < synced_bytes or result.proof is not None:
             raise _damage(segment.name, result.good_bytes, "the damaged data had been acknowledged")
         if result.good_bytes < size:
-            _cut_tail(disk, segment.name, result.good_bytes, size, repairs)
-    return Found(
+            _truncate_torn_write(disk, segment.name, result.good_bytes, size, repairs)
+    return RecoveredJournal(
         segments=segments,
         entries=entries,
         header=header,
@@ -122,7 +122,7 @@ def _names(disk: Disk) -> dict[int, str]:
     return names
 
 
-def _remove_unborn(
+def _remove_unfinished(
     disk: Disk, names: dict[int, str], expected: Vote, cluster: str, node: str, repairs: list[str]
 ) -> None:
     number = expected.last_segment + 1
@@ -152,7 +152,7 @@ def _read_segment(
     return Segment(number=number, name=name, last_index=result.last_index), header, result
 
 
-def _cut_tail(disk: Disk, name: str, good_bytes: int, size: int, repairs: list[str]) -> None:
+def _truncate_torn_write(disk: Disk, name: str, good_bytes: int, size: int, repairs: list[str]) -> None:
     file = disk.open(name)
     try:
         file.truncate(good_bytes)
@@ -164,8 +164,8 @@ def _cut_tail(disk: Disk, name: str, good_bytes: int, size: int, repairs: list[s
     )
 
 
-def _damage(name: str, place: int, why: str) -> DataDirectoryError:
-    return DataDirectoryError(f"{name} is damaged at byte {place} ({why}): {REJOIN}")
+def _damage(name: str, offset: int, why: str) -> DataDirectoryError:
+    return DataDirectoryError(f"{name} is damaged at byte {offset} ({why}): {REJOIN}")
 
 
 def droppable(segments: list[Segment], index: int) -> Iterator[Segment]:

@@ -46,9 +46,16 @@ def is_snapshot(name: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotHead:
+    """The last entry that a snapshot covers, the entry before it, and the members at that point."""
+
     last: LogEntry
     before: LogEntry
     members: tuple[str, ...]
+
+    @property
+    def index(self) -> int:
+        """The index of the last entry."""
+        return self.last[1]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +69,7 @@ class SnapshotStore:
         self.damaged: list[str] = []
         self._disk, self._cluster, self._node = disk, cluster, node
         self._lock = threading.Lock()
-        self._bad: set[str] = set()
+        self._corrupt: set[str] = set()
         self._pins: Counter[str] = Counter()
         self._temporary = 0
         self._receiver: SnapshotReceiver | None = None
@@ -83,9 +90,9 @@ class SnapshotStore:
                 try:
                     return decode_snapshot(self._disk.read(name), name, self._cluster)
                 except Damaged as damage:
-                    self._bad.add(name)
+                    self._corrupt.add(name)
                     self.damaged.append(f"{name} is damaged at byte {damage.place} ({damage}).")
-            if self._bad:
+            if self._corrupt:
                 raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN}")
             return None
 
@@ -134,7 +141,7 @@ class SnapshotStore:
     # -- internals
 
     def _names(self) -> list[str]:
-        return sorted(name for name in self._disk.names() if is_snapshot(name) and name not in self._bad)
+        return sorted(name for name in self._disk.names() if is_snapshot(name) and name not in self._corrupt)
 
     def _next_temporary(self, purpose: str) -> str:
         with self._lock:
@@ -146,10 +153,10 @@ class SnapshotStore:
         with self._lock:
             self._disk.rename(temporary, name)
             self._disk.sync_directory()
-            self._bad.discard(name)
-            for bad in self._bad:
-                self._disk.remove(bad)
-            self._bad.clear()
+            self._corrupt.discard(name)
+            for corrupt in self._corrupt:
+                self._disk.remove(corrupt)
+            self._corrupt.clear()
             self._prune()
 
     def _unpin(self, name: str) -> None:
@@ -245,7 +252,7 @@ class SnapshotReceiver:
         cluster: str,
         install: Callable[[str, LogEntry], None],
     ) -> None:
-        self.wanted = wanted
+        self.wanted = wanted  # index, term, size in bytes and SHA-256
         self._disk, self._cluster, self._install = disk, cluster, install
         self._file = TemporaryFile(disk, name)
 
@@ -261,8 +268,9 @@ class SnapshotReceiver:
         """Append a chunk. Ignore it unless it starts at `self.offset`, because it is a duplicate or follows a gap."""
         if offset != self.offset or self.ended:
             return
-        if offset + len(chunk) > self.wanted[2]:
-            raise ValueError(f"received more than the announced {self.wanted[2]} bytes of a snapshot")
+        _, _, size_bytes, _ = self.wanted
+        if offset + len(chunk) > size_bytes:
+            raise ValueError(f"received more than the announced {size_bytes} bytes of a snapshot")
         self._file.append(chunk)
 
     def finish(self) -> Snapshot:
@@ -274,7 +282,7 @@ class SnapshotReceiver:
                 raise Damaged(0, "it does not match the announced snapshot")
             snapshot = decode_snapshot(data, "the snapshot", self._cluster)
             if snapshot.head.last[1:] != (index, term):
-                raise Damaged(0, f"it ends at entry {snapshot.head.last[1]}, not {index}")
+                raise Damaged(0, f"it ends at entry {snapshot.head.index}, not {index}")
         except (ValueError, DataDirectoryError) as error:
             self._file.remove()
             raise ValueError(f"a received snapshot was discarded: {error}") from error
@@ -295,9 +303,9 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
     if end < header.size_bytes:
         raise Damaged(len(data), "the snapshot is truncated")
     sections: list[tuple[str, bytes]] = []
-    place = header.size_bytes
-    while place < end:
-        section, place = _read_section(data, place, end)
+    offset = header.size_bytes
+    while offset < end:
+        section, offset = _read_section(data, offset, end)
         sections.append(section)
     if hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
         raise Damaged(end, "its SHA-256 does not match")
@@ -306,18 +314,18 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
     return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1])), sections=sections[1:])
 
 
-def _read_section(data: bytes, place: int, end: int) -> tuple[tuple[str, bytes], int]:
-    name_start = place + _SECTION.size
+def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes], int]:
+    name_start = offset + _SECTION.size
     if name_start > end:
-        raise Damaged(place, "the snapshot is truncated")
-    length, checksum, name_length, version = _SECTION.unpack_from(data, place)
+        raise Damaged(offset, "the snapshot is truncated")
+    length, checksum, name_length, version = _SECTION.unpack_from(data, offset)
     start = name_start + name_length
     stop = start + length
     if stop > end:
-        raise Damaged(place, "a section is truncated")
+        raise Damaged(offset, "a section is truncated")
     view = memoryview(data)
     if crc32c(view[name_start:stop], crc32c(_CHECKED.pack(length, name_length, version))) != checksum:
-        raise Damaged(place, "the checksum of a section does not match")
+        raise Damaged(offset, "the checksum of a section does not match")
     if version > SECTION_VERSION:
         raise DataDirectoryError(f"a section of the snapshot has format {version}: run the newer version")
     return (data[name_start:start].decode(), data[start:stop]), stop

@@ -21,7 +21,7 @@ class TemporaryFile:
         try:
             self._file = disk.create(name)
         except OSError as error:
-            _name_full_disk(error)
+            _raise_if_full(error)
             raise
 
     def append(self, data: bytes) -> None:
@@ -34,7 +34,7 @@ class TemporaryFile:
         except OSError as error:
             if is_full(error):
                 self._file.truncate(self.size_bytes)
-            _name_full_disk(error)
+            _raise_if_full(error)
             raise
         self.size_bytes += len(data)
 
@@ -46,7 +46,7 @@ class TemporaryFile:
             rename(self.name)
         except OSError as error:
             self.remove()
-            _name_full_disk(error)
+            _raise_if_full(error)
             raise
         self.ended = True
 
@@ -58,6 +58,6 @@ class TemporaryFile:
                 self._disk.remove(self.name)
 
 
-def _name_full_disk(error: OSError) -> None:
+def _raise_if_full(error: OSError) -> None:
     if is_full(error):
         raise DiskFull("a snapshot cannot be written", error) from error

@@ -1,4 +1,4 @@
-"""Stores the term, the vote and the extent of the journal in two redundant slots.
+"""Stores the Raft term, the vote and the extent of the journal in two redundant slots.
 
 The files `vote.0` and `vote.1` each have a header and the checksummed body `[counter, term, vote, first segment, last
 segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact. Losing one slot
@@ -31,7 +31,7 @@ from quorate.consensus.storage.records import (
 
 SLOT_NAMES = ("vote.0", "vote.1")
 SLOT_BYTES = 512  # one sector; a node ID is far shorter
-_MARK_PLACE = 2 * SLOT_BYTES  # in its own sector after the header and slot, so a torn mark cannot damage a vote
+_END_MARK_OFFSET = 2 * SLOT_BYTES  # in its own sector after the header and slot, so a torn mark cannot damage a vote
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,18 +61,18 @@ class VoteSlots:
     def __init__(self, disk: Disk, *, cluster: str, node: str) -> None:
         self.repairs: list[str] = []
         self._header = _header(cluster, node)
-        found = []
-        for place, name in enumerate(SLOT_NAMES):
+        intact = []  # (counter, vote, position) of each readable slot
+        for position, name in enumerate(SLOT_NAMES):
             try:
-                found.append((*_read(disk.read(name), name, cluster, node), place))
+                intact.append((*_read(disk.read(name), name, cluster, node), position))
             except Damaged as damage:
                 self.repairs.append(f"{name} was damaged ({damage}) and was rewritten from the other slot")
-        if not found:
+        if not intact:
             raise DataDirectoryError(f"{SLOT_NAMES[0]} and {SLOT_NAMES[1]} are both damaged: {REJOIN}")
-        self._counter, self.vote, newest = max(found, key=lambda slot: slot[0])
-        self.vote = _advanced(self.vote, disk.read(SLOT_NAMES[0], _MARK_PLACE, SLOT_BYTES))
+        self._counter, self.vote, newest = max(intact, key=lambda slot: slot[0])
+        self.vote = _with_end_mark(self.vote, disk.read(SLOT_NAMES[0], _END_MARK_OFFSET, SLOT_BYTES))
         self._files: list[DiskFile] = [disk.open(name) for name in SLOT_NAMES]
-        if len(found) == 1 or found[0][0] != found[1][0]:
+        if len(intact) == 1 or intact[0][0] != intact[1][0]:
             self._rewrite(order=(1 - newest, newest))
 
     def write(self, vote: Vote) -> None:
@@ -86,7 +86,7 @@ class VoteSlots:
 
     def mark_end(self, segment: int, synced_bytes: int) -> None:
         """Record how far the journal has been flushed, without flushing this record."""
-        self._files[0].write_at(_MARK_PLACE, seal_body([segment, synced_bytes]))
+        self._files[0].write_at(_END_MARK_OFFSET, seal_body([segment, synced_bytes]))
 
     def close(self) -> None:
         for file in self._files:
@@ -94,9 +94,9 @@ class VoteSlots:
 
     def _rewrite(self, *, order: tuple[int, int]) -> None:
         """Rewrite the stale or corrupt slot first, so that the good one stays intact until the other is flushed."""
-        for place in order:
-            self._files[place].write_at(0, self._header + _encode(self._counter, self.vote))
-            self._files[place].sync()
+        for position in order:
+            self._files[position].write_at(0, self._header + _encode(self._counter, self.vote))
+            self._files[position].sync()
 
 
 def _header(cluster: str, node: str) -> bytes:
@@ -106,7 +106,7 @@ def _header(cluster: str, node: str) -> bytes:
     return header
 
 
-def _advanced(vote: Vote, mark: bytes) -> Vote:
+def _with_end_mark(vote: Vote, mark: bytes) -> Vote:
     """Return `vote` with the journal's end taken from the end mark, if the mark is readable and further ahead."""
     try:
         segment, synced_bytes = open_body(mark, 0)

@@ -88,7 +88,7 @@ def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
         server=_context(files, ssl.PROTOCOL_TLS_SERVER), client=_context(files, ssl.PROTOCOL_TLS_CLIENT)
     )
     contexts.server.num_tickets = 0  # connections last for days, so TLS session resumption is not needed
-    _try(contexts, files)
+    _test_handshake(contexts, files)
     return contexts
 
 
@@ -178,17 +178,19 @@ def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:
     return context
 
 
-def _try(contexts: TlsContexts, files: TlsFiles) -> None:
+def _test_handshake(contexts: TlsContexts, files: TlsFiles) -> None:
     """Run a handshake in memory to find problems that peers would reject, such as a wrong authority or key usage."""
     client, server = Cipher(contexts.client, is_server=False), Cipher(contexts.server, is_server=True)
     try:
-        client.shake_hands()
+        client.advance_handshake()
         server.decrypt(memoryview(client.to_send()))
         client.decrypt(memoryview(server.to_send()))
         server.decrypt(memoryview(client.to_send()))
     except ssl.SSLError as error:
-        said = error.verify_message if isinstance(error, ssl.SSLCertVerificationError) else error.reason
-        raise CertificateError(f"{files.certificate} would be refused by every peer with {files.ca}: {said}") from None
+        reason = error.verify_message if isinstance(error, ssl.SSLCertVerificationError) else error.reason
+        raise CertificateError(
+            f"{files.certificate} would be refused by every peer with {files.ca}: {reason}"
+        ) from None
 
 
 def _first_line(error: Exception) -> str:

@@ -18,30 +18,41 @@ class ConnectionState(enum.Enum):
     """
 
     CONNECTING = "connecting"
-    SECURING = "securing"
-    GREETING = "greeting"
+    SECURING = "securing"  # the TLS handshake is in progress
+    GREETING = "greeting"  # waiting for the peer's hello or welcome; see `handshake.py`
     WELCOMED = "welcomed"  # the welcome was sent, and the confirmation has not arrived
-    LINKED = "linked"
+    LINKED = "linked"  # established and in use
     LEAVING = "leaving"  # refused; closing is delayed so that the peer can still read the reason
     CLOSED = "closed"
 
 
 class Connection:
-    __slots__ = ("deadline", "heard_at", "host", "is_call", "peer", "protocol", "reader", "state", "stream", "watched")
+    __slots__ = (
+        "deadline",
+        "host",
+        "is_outgoing",
+        "peer",
+        "protocol",
+        "reader",
+        "received_at",
+        "registered_events",
+        "state",
+        "stream",
+    )
 
     def __init__(
-        self, stream: Stream, *, state: ConnectionState, host: str, peer: str, is_call: bool, deadline: float
+        self, stream: Stream, *, state: ConnectionState, host: str, peer: str, is_outgoing: bool, deadline: float
     ) -> None:
         self.stream = stream
         self.state = state
         self.host = host
         self.peer = peer  # empty until an incoming connection has identified itself
-        self.is_call = is_call  # true if outgoing, false if incoming
+        self.is_outgoing = is_outgoing
         self.deadline = deadline  # for completing the handshake, or for closing a refused connection
-        self.heard_at: float | None = None
+        self.received_at: float | None = None
         self.protocol = 0  # agreed in the handshake
         self.reader = FrameReader()
-        self.watched = 0
+        self.registered_events = 0
 
     @property
     def who(self) -> str:
@@ -49,16 +60,16 @@ class Connection:
 
     def watch(self, selector: selectors.BaseSelector) -> None:
         """Register the events that this connection now waits for with the selector."""
-        wanted = self._wanted()
-        if wanted == self.watched:
+        wanted = self._wanted_events()
+        if wanted == self.registered_events:
             return
-        if not self.watched:
+        if not self.registered_events:
             selector.register(self.stream.sock, wanted, self)
         elif not wanted:
             selector.unregister(self.stream.sock)
         else:
             selector.modify(self.stream.sock, wanted, self)
-        self.watched = wanted
+        self.registered_events = wanted
 
     def close(self, selector: selectors.BaseSelector) -> None:
         if self.state is not ConnectionState.CLOSED:
@@ -66,7 +77,7 @@ class Connection:
             self.watch(selector)
             self.stream.sock.close()
 
-    def _wanted(self) -> int:
+    def _wanted_events(self) -> int:
         match self.state:
             case ConnectionState.CLOSED | ConnectionState.LEAVING:
                 return 0

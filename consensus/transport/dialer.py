@@ -19,7 +19,7 @@ from quorate.consensus.transport.resolver import Resolver, SocketAddress
 from quorate.consensus.transport.stream import Cipher, Stream
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
-CALL_S = 2.0  # to connect and complete the handshake
+CONNECT_TIMEOUT_S = 2.0  # to connect and complete the handshake
 REDIAL_S = 0.5  # between attempts; short enough to find a returning peer before an election ends
 PATIENCE_S = 2.0  # how long the node with the lesser ID waits before it dials: four attempts by the other node
 
@@ -60,7 +60,7 @@ class Dialer:
         failed: Callable[[str, str], None],
     ) -> None:
         self._own, self._selector, self._resolver, self._identity = own, selector, resolver, identity
-        self._say_failed = failed
+        self._on_failure = failed
         self._timers: dict[str, RedialTimer] = {}
         self._untried: dict[str, list[SocketAddress]] = {}
         self.open: dict[str, Connection] = {}
@@ -83,14 +83,14 @@ class Dialer:
 
     def end(self, peer: str) -> None:
         """Abort the attempt to dial `peer`, if there is one."""
-        call = self.open.pop(peer, None)
-        if call is not None:
-            call.close(self._selector)
+        connection = self.open.pop(peer, None)
+        if connection is not None:
+            connection.close(self._selector)
 
-    def release(self, call: Connection) -> None:
+    def release(self, connection: Connection) -> None:
         """Stop tracking an attempt that has become a link or has ended."""
-        if self.open.get(call.peer) is call:
-            del self.open[call.peer]
+        if self.open.get(connection.peer) is connection:
+            del self.open[connection.peer]
 
     def begin_due(self, busy: Container[str], now: float) -> None:
         """Dial the peers that are due, except those in `busy` and those with an attempt in progress."""
@@ -102,55 +102,55 @@ class Dialer:
                 continue  # the resolver wakes the loop when it has the answer
             timer.started(now)
             self._untried[peer] = list(found.addresses)
-            self._call_next(peer, found.trouble, now)
+            self._connect_next(peer, found.error, now)
 
-    def connected(self, call: Connection) -> bool:
+    def connected(self, connection: Connection) -> bool:
         """Complete a connect once the socket is writable, or raise `OSError`.
 
         Return true if the peer handshake can start, and false if the TLS handshake comes first.
         """
-        sock = call.stream.sock
+        sock = connection.stream.sock
         code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
             raise OSError(code, os.strerror(code))
         if sock.getsockname() == sock.getpeername():
             raise OSError(errno.ECONNREFUSED, "the socket connected to itself")  # TCP allows it on loopback
-        cipher = call.stream.cipher
-        call.state = ConnectionState.GREETING if cipher is None else ConnectionState.SECURING
+        cipher = connection.stream.cipher
+        connection.state = ConnectionState.GREETING if cipher is None else ConnectionState.SECURING
         if cipher is not None:
-            cipher.shake_hands()
-            call.stream.begin()
+            cipher.advance_handshake()
+            connection.stream.send_tls_output()
         return cipher is None
 
-    def failed(self, call: Connection, sentence: str, now: float) -> None:
+    def failed(self, connection: Connection, reason: str, now: float) -> None:
         """Close a failed attempt and try the peer's next address, or wait until the peer is due again."""
-        was_connecting = call.state is ConnectionState.CONNECTING
-        call.close(self._selector)
-        if self.open.get(call.peer) is not call:
+        was_connecting = connection.state is ConnectionState.CONNECTING
+        connection.close(self._selector)
+        if self.open.get(connection.peer) is not connection:
             return
-        del self.open[call.peer]
+        del self.open[connection.peer]
         if not was_connecting:
-            self._untried.pop(call.peer, None)
-        self._call_next(call.peer, sentence, now)
+            self._untried.pop(connection.peer, None)
+        self._connect_next(connection.peer, reason, now)
 
     def close(self) -> None:
         for peer in list(self.open):
             self.end(peer)
 
-    def _call_next(self, peer: str, trouble: str, now: float) -> None:
+    def _connect_next(self, peer: str, reason: str, now: float) -> None:
         while self._untried.get(peer):
             family, address = self._untried[peer].pop(0)
             try:
-                self._call(peer, family, address, now)
+                self._connect(peer, family, address, now)
                 return
             except OSError as error:
-                trouble = f"{error.strerror or error}"
+                reason = f"{error.strerror or error}"
         self._untried.pop(peer, None)
         if peer in self._timers:
             self._timers[peer].started(now)  # counted from the failure, which leaves the peer time to dial
-        self._say_failed(peer, trouble)
+        self._on_failure(peer, reason)
 
-    def _call(self, peer: str, family: int, address: tuple[str | int, ...], now: float) -> None:
+    def _connect(self, peer: str, family: int, address: tuple[str | int, ...], now: float) -> None:
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
             prepare(sock)
@@ -161,13 +161,13 @@ class Dialer:
         except BaseException:
             sock.close()
             raise
-        call = Connection(
+        connection = Connection(
             Stream(sock, cipher),
             state=ConnectionState.CONNECTING,
             host=str(address[0]),
             peer=peer,
-            is_call=True,
-            deadline=now + CALL_S,
+            is_outgoing=True,
+            deadline=now + CONNECT_TIMEOUT_S,
         )
-        self.open[peer] = call
-        call.watch(self._selector)
+        self.open[peer] = connection
+        connection.watch(self._selector)

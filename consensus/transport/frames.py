@@ -93,8 +93,8 @@ def _unpack(body: bytes | bytearray) -> dict[str, Any]:
             max_array_len=min(ITEMS_MAX, len(body)),
         )
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        said = str(error) or type(error).__name__
-        raise FrameError(f"a frame of {len(body)} bytes is not valid msgpack of plain data: {said}") from None
+        reason = str(error) or type(error).__name__
+        raise FrameError(f"a frame of {len(body)} bytes is not valid msgpack of plain data: {reason}") from None
     if not isinstance(message, dict) or not isinstance(message.get("type"), str):
         raise FrameError("a frame holds no message: a map with a type was expected")
     return message

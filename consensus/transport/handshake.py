@@ -22,7 +22,7 @@ PROTOCOL_MIN = 1
 PROTOCOL_MAX = 2  # 1: Quorate 0.1 and 0.2
 MESSAGES_PROTOCOL = 2  # the first with application messages; its nodes also know every built-in opcode
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
-NAME_LETTERS_MAX = 255
+NAME_CHARACTERS_MAX = 255
 SENTENCE_LETTERS_MAX = 300
 URI_PREFIX = "quorate:"  # a certificate names its node as URI `quorate:<node id>`
 
@@ -109,8 +109,8 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
         case "confirm":
             return Confirm()
         case "refusal":
-            said = _text(message, "reason")
-            reason = next((reason for reason in Reason if reason.value == said), Reason.RUBBISH)
+            reason_text = _text(message, "reason")
+            reason = next((reason for reason in Reason if reason.value == reason_text), Reason.RUBBISH)
             sentence = _text(message, "sentence", SENTENCE_LETTERS_MAX)
             return Refusal(reason=reason, sentence="".join(c if c.isprintable() else "?" for c in sentence))
         case other:
@@ -119,10 +119,10 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
 
 def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
     """Answer a hello. `certified` has the URIs in the dialing node's certificate, or is `None` without TLS."""
-    caller = hello.own
-    if caller.cluster != own.cluster:
-        return _other_cluster(own, caller)
-    if caller.node == own.node:
+    dialer = hello.own
+    if dialer.cluster != own.cluster:
+        return _other_cluster(own, dialer)
+    if dialer.node == own.node:
         return Refusal(
             reason=Reason.OWN_ID, sentence=f"{own.node} is the id of this node: give each node its own --listen"
         )
@@ -131,25 +131,25 @@ def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) 
             reason=Reason.ANOTHER_NODE,
             sentence=f"this is node {own.node}, not {hello.to}: correct the address in --peers or --listen",
         )
-    protocol = choose_protocol(caller, own)
-    if protocol is None or abs(caller.format - own.format) > 1:
-        return _other_version(own, caller)
-    return _certificate_refusal(caller.node, certified) or Welcome(own=own, protocol=protocol)
+    protocol = choose_protocol(dialer, own)
+    if protocol is None or abs(dialer.format - own.format) > 1:
+        return _other_version(own, dialer)
+    return _certificate_refusal(dialer.node, certified) or Welcome(own=own, protocol=protocol)
 
 
 def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collection[str] | None) -> Confirm | Refusal:
     """Answer a welcome on the node that dialed `to`."""
-    called = welcome.own
-    if called.cluster != own.cluster:
-        return _other_cluster(own, called)
-    if called.node != to:
+    acceptor = welcome.own
+    if acceptor.cluster != own.cluster:
+        return _other_cluster(own, acceptor)
+    if acceptor.node != to:
         return Refusal(
             reason=Reason.ANOTHER_NODE,
-            sentence=f"connected to {to}, but {called.node} answered: correct the address in --peers or --listen",
+            sentence=f"connected to {to}, but {acceptor.node} answered: correct the address in --peers or --listen",
         )
-    if welcome.protocol != choose_protocol(called, own) or abs(called.format - own.format) > 1:
-        return _other_version(own, called)
-    return _certificate_refusal(called.node, certified) or Confirm()
+    if welcome.protocol != choose_protocol(acceptor, own) or abs(acceptor.format - own.format) > 1:
+        return _other_version(own, acceptor)
+    return _certificate_refusal(acceptor.node, certified) or Confirm()
 
 
 def choose_protocol(one: Identity, other: Identity) -> int | None:
@@ -163,27 +163,27 @@ def _certificate_refusal(node: str, certified: Collection[str] | None) -> Refusa
         return None
     named = ", ".join(uri.removeprefix(URI_PREFIX) for uri in certified if uri.startswith(URI_PREFIX))
     sentence = (
-        f"the certificate of node {node} names {named[:NAME_LETTERS_MAX] or 'no node'}: create the right one with "
+        f"the certificate of node {node} names {named[:NAME_CHARACTERS_MAX] or 'no node'}: create the right one with "
         f"`quorate certs node {node}`"
     )
     return Refusal(reason=Reason.CERTIFICATE, sentence=sentence[:SENTENCE_LETTERS_MAX])
 
 
-def _other_cluster(own: Identity, theirs: Identity) -> Refusal:
-    sentence = f"node {own.node} belongs to cluster {own.cluster!r}, {theirs.node} to {theirs.cluster!r}"
+def _other_cluster(own: Identity, peer: Identity) -> Refusal:
+    sentence = f"node {own.node} belongs to cluster {own.cluster!r}, {peer.node} to {peer.cluster!r}"
     return Refusal(reason=Reason.ANOTHER_CLUSTER, sentence=sentence[:SENTENCE_LETTERS_MAX])
 
 
-def _other_version(own: Identity, theirs: Identity) -> Refusal:
-    if choose_protocol(own, theirs) is None:
+def _other_version(own: Identity, peer: Identity) -> Refusal:
+    if choose_protocol(own, peer) is None:
         sentence = (
-            f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {theirs.node} "
-            f"{theirs.protocol_min} to {theirs.protocol_max}: upgrade {min(own, theirs, key=_newest).node}, "
+            f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {peer.node} "
+            f"{peer.protocol_min} to {peer.protocol_max}: upgrade {min(own, peer, key=_newest).node}, "
             "one version at a time"
         )
         return Refusal(reason=Reason.PROTOCOL, sentence=sentence[:SENTENCE_LETTERS_MAX])
     sentence = (
-        f"node {own.node} has format {own.format}, {theirs.node} has {theirs.format}: only adjacent versions are "
+        f"node {own.node} has format {own.format}, {peer.node} has {peer.format}: only adjacent versions are "
         "compatible, so upgrade one version at a time"
     )
     return Refusal(reason=Reason.FORMAT, sentence=sentence[:SENTENCE_LETTERS_MAX])
@@ -203,10 +203,10 @@ def _identity_from_map(message: dict[str, Any]) -> Identity:
     )
 
 
-def _text(message: dict[str, Any], field: str, letters_max: int = NAME_LETTERS_MAX) -> str:
+def _text(message: dict[str, Any], field: str, characters_max: int = NAME_CHARACTERS_MAX) -> str:
     value = message.get(field)
-    if not isinstance(value, str) or not 0 < len(value) <= letters_max:
-        raise FrameError(f"{message['type']} has no {field}: expected a string of 1 to {letters_max} characters")
+    if not isinstance(value, str) or not 0 < len(value) <= characters_max:
+        raise FrameError(f"{message['type']} has no {field}: expected a string of 1 to {characters_max} characters")
     if not value.isprintable() and field != "sentence":
         raise FrameError(f"{message['type']} has a {field} with unprintable characters")
     return value

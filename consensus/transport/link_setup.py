@@ -38,12 +38,12 @@ from quorate.consensus.transport.stream import Cipher, NotTls, Stream
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 HANDSHAKE_S = 2.0
-FAREWELL_S = 0.5  # the delay before a refused connection is closed, so that the peer can read the reason
+LINGER_S = 0.5  # the delay before a refused connection is closed, so that the peer can read the reason
 ACCEPT_PAUSE_S = 0.5  # after a failed accept, because the pending connection would cause a busy loop
 ACCEPTS_MAX = 16  # per round, so that a flood of connections cannot block `receive`
 UNIDENTIFIED_MAX = 64  # incoming connections without a link; beyond this, the busiest host's oldest is closed
 LINKS_MAX = 64  # beyond this, only peers that this node dials get a link; a typical group has 3 to 7 nodes
-TLS_BEGINS = b"\x16\x03"
+TLS_PREFIX = b"\x16\x03"
 _log = logging.getLogger(__name__)
 
 
@@ -75,15 +75,15 @@ class LinkSetup:
         self._unidentified: dict[Connection, None] = {}  # incoming connections without a link, oldest first
         selector.register(listener.sock, selectors.EVENT_READ)
 
-    def say(self, who: str, reason: Reason, sentence: str) -> None:
+    def log_problem(self, who: str, reason: Reason, sentence: str) -> None:
         if self._log_limit.is_worth_a_line(who, reason.value, self._now):
             _log.warning("link_trouble peer=%s reason=%s: %s", who, reason.value, sentence)
 
     def require(self, protocol: int) -> None:
         """Refuse peers that do not speak this protocol, including those whose handshake is in progress."""
         self._own = replace(self._own, protocol_min=protocol)
-        for connection in [one for one in self._welcomed.values() if one.protocol < protocol]:
-            self._leave(connection)
+        for connection in [other for other in self._welcomed.values() if other.protocol < protocol]:
+            self._close(connection)
 
     def close(self) -> None:
         for connection in self._unidentified:
@@ -100,34 +100,34 @@ class LinkSetup:
                 self._accept_at = now + ACCEPT_PAUSE_S
                 self._selector.unregister(self._listener.sock)
                 sentence = f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
-                self.say(self._own.node, Reason.TOO_MANY, sentence)
+                self.log_problem(self._own.node, Reason.TOO_MANY, sentence)
                 return
             if accepted is None:
                 return
             sock, host = accepted
             if len(self._unidentified) >= UNIDENTIFIED_MAX:
-                self._make_room()
+                self._evict_one()
             cipher = None if self._identity is None else Cipher(self._identity.server, is_server=True)
             connection = Connection(
                 Stream(sock, cipher),
                 state=ConnectionState.GREETING if cipher is None else ConnectionState.SECURING,
                 host=host,
                 peer="",
-                is_call=False,
+                is_outgoing=False,
                 deadline=now + HANDSHAKE_S,
             )
             self._unidentified[connection] = None
             connection.watch(self._selector)
 
-    def look(self, now: float) -> None:
+    def run_timers(self, now: float) -> None:
         """Resume accepting after a pause, end overdue connections, and dial the peers that are due."""
         self._now = now
         if self._accept_at is not None and now >= self._accept_at:
             self._accept_at = None
             self._selector.register(self._listener.sock, selectors.EVENT_READ)
         pending = [*self._unidentified, *self.dialer.open.values()]
-        for connection in [one for one in pending if now >= one.deadline]:
-            self._too_late(connection)
+        for connection in [other for other in pending if now >= other.deadline]:
+            self._time_out(connection)
         self.dialer.begin_due({*self._links, *self._welcomed}, now)
 
     def serve(self, connection: Connection, mask: int, now: float) -> bool:
@@ -136,7 +136,7 @@ class LinkSetup:
         try:
             if connection.state is ConnectionState.CONNECTING:
                 if self.dialer.connected(connection):
-                    self._greet(connection)
+                    self._send_hello(connection)
             else:
                 if mask & selectors.EVENT_WRITE and connection.stream.unsent_bytes:
                     connection.stream.flush()
@@ -166,18 +166,18 @@ class LinkSetup:
             self._end(connection, f"{connection.who} closed the connection during the handshake")
             return
         cipher = connection.stream.cipher
-        if cipher is None and connection.heard_at is None and data.startswith(TLS_BEGINS):
+        if cipher is None and connection.received_at is None and data.startswith(TLS_PREFIX):
             sentence = (
                 f"node {self._own.node} does not use TLS but received a TLS connection: set --tls-dir on all nodes "
                 "or on none"
             )
             self._refuse(connection, Refusal(reason=Reason.TLS_UNEXPECTED, sentence=sentence))
             return
-        connection.heard_at = self._now
+        connection.received_at = self._now
         if connection.state is ConnectionState.SECURING and cipher is not None and cipher.is_ready:
             connection.state = ConnectionState.GREETING
-            if connection.is_call:
-                self._greet(connection)
+            if connection.is_outgoing:
+                self._send_hello(connection)
         connection.reader.add(data)
         while connection.state in (ConnectionState.GREETING, ConnectionState.WELCOMED):
             messages = connection.reader.take(1)
@@ -188,14 +188,14 @@ class LinkSetup:
     def _received(self, connection: Connection, message: HandshakeMessage) -> None:
         """Handle one handshake message."""
         match message:
-            case Hello() if connection.state is ConnectionState.GREETING and not connection.is_call:
-                verdict = self._judge_caller(connection, message)
-                if isinstance(verdict, Refusal):
-                    self._refuse(connection, verdict, who=f"{message.own.node} at {connection.host}")
+            case Hello() if connection.state is ConnectionState.GREETING and not connection.is_outgoing:
+                reply = self._answer_incoming(connection, message)
+                if isinstance(reply, Refusal):
+                    self._refuse(connection, reply, who=f"{message.own.node} at {connection.host}")
                 else:
-                    connection.state, connection.protocol = ConnectionState.WELCOMED, verdict.protocol
-                    self._send(connection, verdict)
-            case Welcome() if connection.is_call:
+                    connection.state, connection.protocol = ConnectionState.WELCOMED, reply.protocol
+                    self._send(connection, reply)
+            case Welcome() if connection.is_outgoing:
                 answer = judge_welcome(message, self._own, connection.peer, _certified(connection))
                 if isinstance(answer, Refusal):
                     self._refuse(connection, answer)
@@ -204,15 +204,15 @@ class LinkSetup:
                     connection.state, connection.protocol = ConnectionState.LINKED, message.protocol
             case Confirm() if connection.state is ConnectionState.WELCOMED:
                 connection.state = ConnectionState.LINKED
-            case Refusal() if connection.is_call:
+            case Refusal() if connection.is_outgoing:
                 self._was_refused(connection, message)
             case _:
                 raise FrameError(f"unexpected {type(message).__name__.lower()} message during the handshake")
 
-    def _judge_caller(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
-        verdict = judge_hello(hello, self._own, _certified(connection))
-        if isinstance(verdict, Refusal):
-            return verdict
+    def _answer_incoming(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
+        reply = judge_hello(hello, self._own, _certified(connection))
+        if isinstance(reply, Refusal):
+            return reply
         peer = hello.own.node
         if peer in self.dialer.open and self._own.node > peer:
             return Refusal(reason=Reason.CROSSED, sentence=f"{self._own.node} is already connecting to {peer}")
@@ -223,13 +223,13 @@ class LinkSetup:
             self.dialer.end(peer)
             self.dialer.lost(peer, self._now)
         if peer in self._welcomed:
-            self._leave(self._welcomed[peer])
+            self._close(self._welcomed[peer])
         connection.peer = peer
         self._welcomed[peer] = connection
-        return verdict
+        return reply
 
-    def _greet(self, call: Connection) -> None:
-        self._send(call, Hello(own=self._own, to=call.peer))
+    def _send_hello(self, connection: Connection) -> None:
+        self._send(connection, Hello(own=self._own, to=connection.peer))
 
     def _send(self, connection: Connection, message: HandshakeMessage) -> None:
         connection.stream.write(self._writer.encode(encode_handshake(message)))
@@ -237,31 +237,33 @@ class LinkSetup:
     def _refuse(self, connection: Connection, refusal: Refusal, who: str = "") -> None:
         """Log a refusal, and send it to the peer if the peer is able to read it."""
         if refusal.reason is not Reason.CROSSED:
-            self.say(who or connection.who, refusal.reason, refusal.sentence)
+            self.log_problem(who or connection.who, refusal.reason, refusal.sentence)
         cipher = connection.stream.cipher
-        if connection.is_call or (cipher is not None and not cipher.is_ready):
+        if connection.is_outgoing or (cipher is not None and not cipher.is_ready):
             self._end(connection, "")
             return
         try:
             self._send(connection, refusal)
             connection.stream.sock.shutdown(socket.SHUT_WR)
         except (OSError, FrameError):
-            self._leave(connection)
+            self._close(connection)
             return
         if self._welcomed.get(connection.peer) is connection:
             del self._welcomed[connection.peer]
         connection.state = ConnectionState.LEAVING
         connection.watch(self._selector)
-        connection.deadline = self._now + FAREWELL_S
+        connection.deadline = self._now + LINGER_S
 
-    def _was_refused(self, call: Connection, refusal: Refusal) -> None:
+    def _was_refused(self, connection: Connection, refusal: Refusal) -> None:
         if refusal.reason is not Reason.CROSSED:
-            self.say(call.peer, refusal.reason, f"{call.peer} refuses this node: {refusal.sentence}")
-        self._end(call, "")
+            self.log_problem(
+                connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.sentence}"
+            )
+        self._end(connection, "")
 
     def _without_tls(self, connection: Connection, data: bytes) -> None:
         """Handle a peer that does not use TLS although this node does. Only a refusal is accepted from such a peer."""
-        if not connection.is_call:
+        if not connection.is_outgoing:
             connection.stream.cipher = None  # so that the peer can read the reason
             sentence = f"node {self._own.node} requires TLS: set --tls-dir on all nodes"
             self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, sentence=sentence))
@@ -275,14 +277,14 @@ class LinkSetup:
 
     def _failed(self, connection: Connection, error: OSError) -> None:
         if isinstance(error, ssl.SSLError):
-            self.say(connection.who, Reason.CERTIFICATE, tls_trouble(error, connection.who))
+            self.log_problem(connection.who, Reason.CERTIFICATE, tls_trouble(error, connection.who))
             self._end(connection, "")
         else:
             self._end(connection, error.strerror or str(error))
 
-    def _too_late(self, connection: Connection) -> None:
+    def _time_out(self, connection: Connection) -> None:
         if connection.state is ConnectionState.LEAVING:
-            self._leave(connection)
+            self._close(connection)
         elif connection.state is ConnectionState.CONNECTING:
             self._end(connection, f"no answer within {HANDSHAKE_S:g} s")
         else:
@@ -292,21 +294,21 @@ class LinkSetup:
 
     def _unreachable(self, peer: str, sentence: str) -> None:
         if sentence:
-            self.say(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {sentence}")
+            self.log_problem(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {sentence}")
 
-    def _make_room(self) -> None:
+    def _evict_one(self) -> None:
         """Close the oldest connection of the host that has the most, so that a flooding host displaces only itself."""
-        busiest = Counter(one.host for one in self._unidentified).most_common(1)[0][0]
-        self._leave(next(one for one in self._unidentified if one.host == busiest))
+        busiest = Counter(other.host for other in self._unidentified).most_common(1)[0][0]
+        self._close(next(other for other in self._unidentified if other.host == busiest))
 
     def _end(self, connection: Connection, sentence: str) -> None:
         """Close a connection that did not become a link. `sentence` is logged if the connection was outgoing."""
-        if connection.is_call:
+        if connection.is_outgoing:
             self.dialer.failed(connection, sentence, self._now)
         else:
-            self._leave(connection)
+            self._close(connection)
 
-    def _leave(self, connection: Connection) -> None:
+    def _close(self, connection: Connection) -> None:
         self._release(connection)
         connection.close(self._selector)
 

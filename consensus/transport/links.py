@@ -29,8 +29,8 @@ from quorate.consensus.transport.tls_identity import TlsIdentity
 
 IDLE_S = 3.5  # a link is closed after this long without data, which means three missed pings
 MESSAGE_BACKLOG_BYTES = OUT_BYTES_MAX // 8  # the rest of a link's buffer is reserved for Raft
-LOOK_S = 0.1  # the interval at which deadlines are checked
-AWAY_S = 0.5  # a check this late means that this thread was paused or blocked on disk, so peers only seem silent
+TIMERS_EVERY_S = 0.1  # the interval at which deadlines are checked
+PAUSE_S = 0.5  # a check this late means that this thread was paused or blocked on disk, so peers only seem silent
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,19 +109,19 @@ class SocketLinks:
         self.identity = None if tls is None else TlsIdentity(tls, listen, clock())
         self._listener = Listener(bind or listen)
         self._clock = clock
-        self._now = self._look_at = self._looked_at = clock()
-        self._waker, self._woken = socket.socketpair()
-        self._waker.setblocking(False)
-        self._woken.setblocking(False)
-        self._is_woken = self._is_closed = self._was_away = False
+        self._now = self._timers_due_at = self._timers_ran_at = clock()
+        self._wakeup_writer, self._wakeup_reader = socket.socketpair()
+        self._wakeup_writer.setblocking(False)
+        self._wakeup_reader.setblocking(False)
+        self._is_woken = self._is_closed = self._was_paused = False
         self._selector = selectors.DefaultSelector()
-        self._selector.register(self._woken, selectors.EVENT_READ)
+        self._selector.register(self._wakeup_reader, selectors.EVENT_READ)
         self._writer = FrameWriter()
         self._encoded: tuple[dict[str, Any], bytes] = ({}, b"")  # the same message often goes to every peer
         self._buffer = memoryview(bytearray(READ_BYTES))
         self._links: dict[str, Connection] = {}
         self._events: list[LinkEvent] = []
-        self._resolver = Resolver(clock, self._name_found)
+        self._resolver = Resolver(clock, self._on_resolved)
         self._setup = LinkSetup(
             Identity(cluster=cluster, node=listen),
             self._listener,
@@ -142,7 +142,7 @@ class SocketLinks:
         try:
             taken = link.stream.write(frame)
         except OSError as error:
-            self._lose(link, f"{error.strerror or error}")
+            self._drop_link(link, f"{error.strerror or error}")
             return False
         if link.stream.unsent_bytes:
             link.watch(self._selector)
@@ -161,16 +161,16 @@ class SocketLinks:
     def require(self, protocol: int) -> None:
         self._setup.require(protocol)
         for link in [link for link in self._links.values() if link.protocol < protocol]:
-            self._lose(link, f"its version is too old for this cluster, which now requires protocol {protocol}")
+            self._drop_link(link, f"its version is too old for this cluster, which now requires protocol {protocol}")
 
     def dial(self, peer: str) -> None:
         self._setup.dialer.dial(peer, self._clock())
-        self._look_at = 0.0
+        self._timers_due_at = 0.0
 
     def forget(self, peer: str) -> None:
         self._setup.dialer.forget(peer)
         if peer in self._links:
-            self._lose(self._links[peer], "")
+            self._drop_link(self._links[peer], "")
 
     def receive(self, wait_s: float) -> list[LinkEvent]:
         if self._is_closed:
@@ -179,7 +179,7 @@ class SocketLinks:
         if wait_s > 0:
             until += wait_s
         while True:
-            timeout_s = 0.0 if self._events else max(0.0, min(until, self._look_at) - self._now)
+            timeout_s = 0.0 if self._events else max(0.0, min(until, self._timers_due_at) - self._now)
             ready = self._selector.select(timeout_s)
             self._now = now = self._clock()
             is_woken = False
@@ -187,16 +187,16 @@ class SocketLinks:
                 connection = key.data
                 if connection is not None:
                     self._serve(connection, mask)
-                elif key.fileobj is self._woken:
+                elif key.fileobj is self._wakeup_reader:
                     is_woken = True
                     # Clear the flag only after the read. Otherwise the read could consume the byte of a concurrent
                     # `wake` and leave its flag set, and no later `wake` would send a byte.
-                    self._woken.recv(64)
+                    self._wakeup_reader.recv(64)
                     self._is_woken = False
                 else:
                     self._setup.accept(now)
-            if now >= self._look_at:
-                self._look(now)
+            if now >= self._timers_due_at:
+                self._run_timers(now)
             if self._events or is_woken or now >= until:
                 events, self._events = self._events, []
                 return events
@@ -205,7 +205,7 @@ class SocketLinks:
         if not self._is_woken:
             self._is_woken = True
             try:
-                self._waker.send(b"w")
+                self._wakeup_writer.send(b"w")
             except OSError:
                 return  # either the buffer is full, so a wakeup is pending, or the socket is closed, so no thread waits
 
@@ -220,12 +220,12 @@ class SocketLinks:
         self._links.clear()
         self._events.clear()
         self._selector.close()
-        for sock in (self._listener.sock, self._waker, self._woken):
+        for sock in (self._listener.sock, self._wakeup_writer, self._wakeup_reader):
             sock.close()
 
-    def _name_found(self) -> None:
+    def _on_resolved(self) -> None:
         """Trigger a dial once a name is resolved. This runs on the DNS thread."""
-        self._look_at = 0.0  # if a race overwrites this, the dial is delayed by at most LOOK_S
+        self._timers_due_at = 0.0  # if a race overwrites this, the dial is delayed by at most TIMERS_EVERY_S
         self.wake()
 
     def _serve(self, connection: Connection, mask: int) -> None:
@@ -237,40 +237,40 @@ class SocketLinks:
                 if mask & selectors.EVENT_READ:
                     data = connection.stream.read(self._buffer)
                     if data is None:
-                        self._lose(connection, "the peer closed the connection")
+                        self._drop_link(connection, "the peer closed the connection")
                         return
-                    connection.heard_at = self._now
+                    connection.received_at = self._now
                     if data:
                         connection.reader.add(data)
-                        self._take(connection)
+                        self._read_frames(connection)
             except BlockingIOError:
                 return
             except OSError as error:
-                self._lose(connection, f"{error.strerror or error}")
+                self._drop_link(connection, f"{error.strerror or error}")
         elif connection.state is not ConnectionState.CLOSED and self._setup.serve(connection, mask, self._now):
-            self._link(connection)
+            self._add_link(connection)
 
-    def _take(self, link: Connection) -> None:
+    def _read_frames(self, link: Connection) -> None:
         """Turn the link's complete frames into `Received` events."""
         peer = link.peer
         try:
             self._events += [Received(peer, message) for message in link.reader.take()]
         except FrameError as error:
-            self._lose(link, str(error))
+            self._drop_link(link, str(error))
 
-    def _link(self, connection: Connection) -> None:
+    def _add_link(self, connection: Connection) -> None:
         peer = connection.peer
         older = self._links.get(peer)
         if older is not None:
-            self._lose(older, "")
+            self._drop_link(older, "")
         self._links[peer] = connection
-        connection.heard_at = self._now
+        connection.received_at = self._now
         connection.reader.body_bytes_max = FRAME_BYTES_MAX
         connection.watch(self._selector)
         self._events.append(Connected(peer))
-        self._take(connection)
+        self._read_frames(connection)
 
-    def _lose(self, link: Connection, why: str) -> None:
+    def _drop_link(self, link: Connection, why: str) -> None:
         peer = link.peer
         if self._links.get(peer) is not link:
             return
@@ -279,16 +279,16 @@ class SocketLinks:
         self._events.append(Disconnected(peer))
         self._setup.dialer.lost(peer, self._now)
         if why:
-            self._setup.say(peer, Reason.LOST, f"lost the connection to {peer}: {why}")
+            self._setup.log_problem(peer, Reason.LOST, f"lost the connection to {peer}: {why}")
 
-    def _look(self, now: float) -> None:
-        was_away = now - self._looked_at > AWAY_S and not self._was_away
-        self._was_away = was_away  # skip the idle check only once, since pending data is read before the next one
-        self._looked_at, self._look_at = now, now + LOOK_S
-        if not was_away:
+    def _run_timers(self, now: float) -> None:
+        was_paused = now - self._timers_ran_at > PAUSE_S and not self._was_paused
+        self._was_paused = was_paused  # skip the idle check only once, since pending data is read before the next one
+        self._timers_ran_at, self._timers_due_at = now, now + TIMERS_EVERY_S
+        if not was_paused:
             for link in list(self._links.values()):
-                if link.heard_at is not None and now - link.heard_at >= IDLE_S:
-                    self._lose(link, f"nothing was received for {IDLE_S:g} s")
-        self._setup.look(now)
+                if link.received_at is not None and now - link.received_at >= IDLE_S:
+                    self._drop_link(link, f"nothing was received for {IDLE_S:g} s")
+        self._setup.run_timers(now)
         if self.identity is not None:
             self.identity.look(now)

@@ -15,9 +15,9 @@ from quorate.consensus.errors import ConsensusError, PortInUse
 from quorate.consensus.transport.resolver import split_address
 
 BACKLOG = 128
-NAME_WITHIN_S = 15.0  # a container's name can appear in DNS several seconds after it starts
-AGAIN_S = 0.2
-NOT_YET = (socket.EAI_NONAME, socket.EAI_AGAIN, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
+RESOLVE_WITHIN_S = 15.0  # a container's name can appear in DNS several seconds after it starts
+RETRY_S = 0.2
+NAME_NOT_FOUND = (socket.EAI_NONAME, socket.EAI_AGAIN, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 _log = logging.getLogger(__name__)
 
@@ -60,19 +60,19 @@ class Listener:
 
 
 def _own_address(host: str, port: int) -> tuple[int, int, Any]:
-    """Resolve the address to listen on, waiting up to `NAME_WITHIN_S` for an unknown name, or raise `OSError`."""
-    deadline = time.monotonic() + NAME_WITHIN_S
-    is_said = False
+    """Resolve the address to listen on, waiting up to `RESOLVE_WITHIN_S` for an unknown name, or raise `OSError`."""
+    deadline = time.monotonic() + RESOLVE_WITHIN_S
+    is_logged = False
     while True:
         try:
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         except socket.gaierror as error:
-            if error.errno not in NOT_YET or time.monotonic() >= deadline:
+            if error.errno not in NAME_NOT_FOUND or time.monotonic() >= deadline:
                 raise
-            if not is_said:
-                is_said = True
+            if not is_logged:
+                is_logged = True
                 _log.warning("waits_for_own_name %s why=%s", host, error.strerror)
-            time.sleep(AGAIN_S)
+            time.sleep(RETRY_S)
         else:
             family, kind, _, _, address = found[0]
             return family, kind, address

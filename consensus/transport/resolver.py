@@ -21,17 +21,17 @@ SocketAddress = tuple[socket.AddressFamily, tuple[str, int] | tuple[str, int, in
 @dataclass(frozen=True, slots=True)
 class ResolvedName:
     addresses: tuple[SocketAddress, ...]
-    trouble: str  # the error message if there are no addresses
+    error: str  # the error message if there are no addresses
 
 
 class Resolver:
     """A non-blocking resolver. One thread calls `look_up`, and the DNS thread calls `found` after each lookup."""
 
     def __init__(self, clock: Callable[[], float], found: Callable[[], None]) -> None:
-        self._clock, self._found = clock, found
-        self._known: dict[str, tuple[float, ResolvedName]] = {}
-        self._asked: set[str] = set()
-        self._questions: queue.SimpleQueue[str | None] = queue.SimpleQueue()
+        self._clock, self._on_resolved = clock, found
+        self._cache: dict[str, tuple[float, ResolvedName]] = {}
+        self._pending: set[str] = set()
+        self._requests: queue.SimpleQueue[str | None] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
 
     def look_up(self, peer: str) -> ResolvedName | None:
@@ -40,32 +40,32 @@ class Resolver:
             host, port = split_address(peer)
         except ValueError as error:
             return ResolvedName((), str(error))
-        numeric = _ask(host, port, socket.AI_NUMERICHOST)
+        numeric = _resolve(host, port, socket.AI_NUMERICHOST)
         if numeric.addresses:
             return numeric
-        known = self._known.get(peer)
-        if known is not None and self._clock() - known[0] < CACHED_S:
-            return known[1]
-        if peer not in self._asked and len(self._asked) < NAMES_MAX:
-            self._asked.add(peer)
+        cached = self._cache.get(peer)
+        if cached is not None and self._clock() - cached[0] < CACHED_S:
+            return cached[1]
+        if peer not in self._pending and len(self._pending) < NAMES_MAX:
+            self._pending.add(peer)
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="quorate-dns", daemon=True)
                 self._thread.start()
-            self._questions.put(peer)
+            self._requests.put(peer)
         return None
 
     def stop(self) -> None:
         """Ask the thread to stop, without joining it: it holds no resources and may be stuck in a slow lookup."""
-        self._questions.put(None)
+        self._requests.put(None)
 
     def _run(self) -> None:
-        while (peer := self._questions.get()) is not None:
-            answer = _ask(*split_address(peer), 0)
-            if len(self._known) >= NAMES_MAX:
-                self._known.clear()
-            self._known[peer] = (self._clock(), answer)
-            self._asked.discard(peer)
-            self._found()
+        while (peer := self._requests.get()) is not None:
+            answer = _resolve(*split_address(peer), 0)
+            if len(self._cache) >= NAMES_MAX:
+                self._cache.clear()
+            self._cache[peer] = (self._clock(), answer)
+            self._pending.discard(peer)
+            self._on_resolved()
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -76,7 +76,7 @@ def split_address(address: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
-def _ask(host: str, port: int, flags: int) -> ResolvedName:
+def _resolve(host: str, port: int, flags: int) -> ResolvedName:
     try:
         answers = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
     except (OSError, ValueError) as error:

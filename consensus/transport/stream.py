@@ -32,7 +32,7 @@ class Cipher:
         self._received, self._to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._received, self._to_send, server_side=is_server)
         self.is_ready = False
-        self._has_begun = False
+        self._has_received = False
 
     def certified(self) -> frozenset[str]:
         """Return the URIs in the peer's certificate."""
@@ -40,7 +40,7 @@ class Cipher:
         names: list[tuple[str, str]] = certificate.get("subjectAltName", ())
         return frozenset(value for kind, value in names if kind == "URI")
 
-    def shake_hands(self) -> None:
+    def advance_handshake(self) -> None:
         try:
             self._tls.do_handshake()
             self.is_ready = True
@@ -49,13 +49,13 @@ class Cipher:
 
     def decrypt(self, data: memoryview) -> bytes:
         """Process received bytes, advancing the handshake if necessary, and return the available plaintext."""
-        if not self._has_begun:
+        if not self._has_received:
             if data[0] not in _TLS_RECORD_KINDS:
                 raise NotTls(bytes(data))
-            self._has_begun = True
+            self._has_received = True
         self._received.write(data)
         if not self.is_ready:
-            self.shake_hands()
+            self.advance_handshake()
             if not self.is_ready:
                 return b""
         parts: list[bytes] = []
@@ -115,28 +115,28 @@ class Stream:
         except ssl.SSLZeroReturnError:
             return None
         finally:
-            self.begin()
+            self.send_tls_output()
 
-    def begin(self) -> None:
+    def send_tls_output(self) -> None:
         """Send any pending output of TLS itself, such as handshake messages."""
-        if self.cipher is not None and (own := self.cipher.to_send()):
-            self._send(own)
+        if self.cipher is not None and (output := self.cipher.to_send()):
+            self._send(output)
 
     def flush(self) -> None:
         unsent = self._unsent
         with memoryview(unsent) as view:
-            sent = self._try(view)
+            sent = self._try_send(view)
         del unsent[:sent]
 
     def _send(self, data: bytes) -> None:
         if self._unsent:
             self._unsent += data
             return
-        sent = self._try(data)
+        sent = self._try_send(data)
         if sent < len(data):
             self._unsent += memoryview(data)[sent:]
 
-    def _try(self, data: bytes | memoryview) -> int:
+    def _try_send(self, data: bytes | memoryview) -> int:
         try:
             return self.sock.send(data)
         except BlockingIOError:

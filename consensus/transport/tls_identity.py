@@ -30,9 +30,9 @@ class TlsIdentity:
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
         self._files, self._node = files, node
         self._contexts = tls_contexts(files, node)
-        self._seen = files.contents()
+        self._last_contents = files.contents()
         self.ends = load_certificate(files.certificate, "").not_valid_after_utc
-        self._look_at, self._say_at = now, now
+        self._check_at, self._warn_at = now, now
         self.look(now)
 
     @property
@@ -44,16 +44,16 @@ class TlsIdentity:
         return self._contexts.client
 
     def look(self, now: float) -> None:
-        if now < self._look_at:
+        if now < self._check_at:
             return
-        self._look_at = now + LOOK_EVERY_S
+        self._check_at = now + LOOK_EVERY_S
         with contextlib.suppress(OSError):  # a file may be missing briefly while it is replaced
             contents = self._files.contents()
-            if contents != self._seen:
-                self._seen = contents
-                self._take_up()
-        if now >= self._say_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
-            self._say_at = now + SAY_EVERY_S
+            if contents != self._last_contents:
+                self._last_contents = contents
+                self._reload()
+        if now >= self._warn_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
+            self._warn_at = now + SAY_EVERY_S
             _log.warning(
                 "certificate_expires_soon %s on %s UTC: renew it with `quorate certs node %s --overwrite`",
                 self._files.certificate,
@@ -61,12 +61,12 @@ class TlsIdentity:
                 self._node,
             )
 
-    def _take_up(self) -> None:
+    def _reload(self) -> None:
         try:
             self._contexts = tls_contexts(self._files, self._node)
             self.ends = load_certificate(self._files.certificate, "").not_valid_after_utc
         except CertificateError as error:
             _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
             return
-        self._say_at = 0.0
+        self._warn_at = 0.0
         _log.info("certificate_renewed %s until %s UTC", self._files.certificate, f"{self.ends:%Y-%m-%d %H:%M}")
