@@ -1,4 +1,4 @@
-"""Look into a queue: count and list its tasks, cancel one, and run a delayed one now.
+"""Inspect a queue: count and list its tasks, cancel one, and run a delayed one now.
 
 From the root of the repository:
 
@@ -20,7 +20,7 @@ def send_invoice(number: int) -> str:
     return f"invoice {number} was sent"
 
 
-def look(client: Client) -> None:
+def inspect_queue(client: Client) -> None:
     client.pause("handler:send_invoice")
     client.options(tenant="ann").submit_many(send_invoice, [(1,), (2,)])
     client.options(tenant="bob").submit(send_invoice, 3)
@@ -47,5 +47,5 @@ def look(client: Client) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit(__doc__)
-    with Client(sys.argv[1]) as connected:
-        look(connected)
+    with Client(sys.argv[1]) as cluster_client:
+        inspect_queue(cluster_client)

@@ -1,4 +1,4 @@
-/* The task that costs nothing. */
+/* A handler that does nothing, for measuring the overhead of a task in C. */
 #include "quorate.h"
 
 QUORATE_HANDLERS { {.name = "noop", .lane = "cpu-short"}, {0} };

@@ -26,15 +26,15 @@ func (u UUID) String() string {
 
 // The MessagePack extension types that all Quorate workers share.
 const (
-	extMoment  = 1
+	extTime    = 1
 	extDecimal = 2
 	extUUID    = 3
 
-	momentLayout = "2006-01-02T15:04:05.999999-07:00"
+	timeLayout = "2006-01-02T15:04:05.999999-07:00"
 )
 
 func init() {
-	registerExt(extMoment, time.Time{}, func(b []byte) (any, error) { return time.Parse(time.RFC3339Nano, string(b)) })
+	registerExt(extTime, time.Time{}, func(b []byte) (any, error) { return time.Parse(time.RFC3339Nano, string(b)) })
 	registerExt(extDecimal, Decimal(""), func(b []byte) (any, error) { return Decimal(b), nil })
 	registerExt(extUUID, UUID{}, func(b []byte) (any, error) {
 		if len(b) != 16 {
@@ -82,7 +82,7 @@ func write(e *msgpack.Encoder, buffer *bytes.Buffer, v reflect.Value) error {
 	}
 	switch value := v.Interface().(type) {
 	case time.Time:
-		return writeExt(e, buffer, extMoment, []byte(value.Format(momentLayout)))
+		return writeExt(e, buffer, extTime, []byte(value.Format(timeLayout)))
 	case Decimal:
 		return writeExt(e, buffer, extDecimal, []byte(value))
 	case UUID:
@@ -129,20 +129,20 @@ func Decode(data []byte) (any, error) {
 	decoder := msgpack.NewDecoder(bytes.NewReader(data))
 	decoder.SetMapDecoder(func(d *msgpack.Decoder) (any, error) { return d.DecodeUntypedMap() })
 	value, err := decoder.DecodeInterface()
-	return plain(value), err
+	return normalize(value), err
 }
 
-// plain normalizes MessagePack's eight integer types.
-func plain(value any) any {
+// normalize converts MessagePack's eight integer types to int64 or uint64.
+func normalize(value any) any {
 	switch v := value.(type) {
 	case []any:
 		for i := range v {
-			v[i] = plain(v[i])
+			v[i] = normalize(v[i])
 		}
 	case map[any]any:
 		for key, each := range v {
 			delete(v, key)
-			v[plain(key)] = plain(each)
+			v[normalize(key)] = normalize(each)
 		}
 	case int8, int16, int32:
 		return reflect.ValueOf(v).Int()
@@ -161,12 +161,12 @@ func decodeArguments(data []byte) ([]any, map[string]any, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	both, ok := value.([]any)
-	if !ok || len(both) != 2 {
+	pair, ok := value.([]any)
+	if !ok || len(pair) != 2 {
 		return nil, nil, fmt.Errorf("the payload is not a valid encoding of task arguments")
 	}
-	positional, okList := both[0].([]any)
-	untyped, okMap := both[1].(map[any]any)
+	positional, okList := pair[0].([]any)
+	untyped, okMap := pair[1].(map[any]any)
 	named := make(map[string]any, len(untyped))
 	for key, value := range untyped {
 		name, ok := key.(string)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestValuesComeBack(t *testing.T) {
+func TestValuesRoundTrip(t *testing.T) {
 	long := make([]any, 70_000)
 	for i := range long {
 		long[i] = int64(i)
@@ -26,7 +26,7 @@ func TestValuesComeBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if at, ok := back.(time.Time); ok && at.Equal(moment) && at.Format(momentLayout) == moment.Format(momentLayout) {
+		if at, ok := back.(time.Time); ok && at.Equal(moment) && at.Format(timeLayout) == moment.Format(timeLayout) {
 			continue
 		}
 		if !reflect.DeepEqual(back, value) {
@@ -35,7 +35,7 @@ func TestValuesComeBack(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeSentSaysWhy(t *testing.T) {
+func TestUnsupportedValuesAreRejected(t *testing.T) {
 	for _, value := range []any{make(chan int), make([]byte, PayloadBytesMax)} {
 		if _, err := Encode(value); err == nil {
 			t.Errorf("%T was sent", value)

@@ -26,14 +26,14 @@ type run struct {
 	expires   time.Time // the task must not start after this time; zero means no expiry
 	lease     uint64
 	isCheck   bool
-	hasBegun  bool
+	isStarted bool
 	isDropped bool // its outcome must not be reported
 	ctx       context.Context
 	stop      context.CancelCauseFunc
 }
 
 func newRun(w *Worker, task *pb.TaskRun) *run {
-	each := &run{
+	current := &run{
 		task:      &Task{Key: task.Key, Attempt: task.Attempt, Handler: task.Handler, Kind: task.Kind, Trace: task.Trace, number: task.Number},
 		arguments: task.Arguments,
 		limit:     time.Duration(task.TimeLeftS * float64(time.Second)),
@@ -41,34 +41,34 @@ func newRun(w *Worker, task *pb.TaskRun) *run {
 		isCheck:   task.IsQuestion,
 	}
 	if task.ExpiresInS != nil {
-		each.expires = w.heard.Add(time.Duration(*task.ExpiresInS * float64(time.Second)))
+		current.expires = w.ackedAt.Add(time.Duration(*task.ExpiresInS * float64(time.Second)))
 	}
-	each.ctx, each.stop = context.WithCancelCause(context.Background())
-	each.task.report = func(done, total float64, note string) {
+	current.ctx, current.stop = context.WithCancelCause(context.Background())
+	current.task.report = func(done, total float64, note string) {
 		report := &pb.TaskProgress{Number: task.Number, Done: done, Note: note}
 		if total != 0 {
 			report.Total = &total
 		}
 		w.mutex.Lock()
 		defer w.mutex.Unlock()
-		if w.runs[task.Number] == each {
+		if w.runs[task.Number] == current {
 			w.reports[task.Number] = report
 			w.wakeLocked()
 		}
 	}
-	return each
+	return current
 }
 
 // serveSlot runs tasks sequentially on a dedicated OS thread, so that it can measure their CPU time.
 func (w *Worker) serveSlot() {
 	runtime.LockOSThread()
 	for {
-		each := w.next()
-		end := w.carryOut(each)
-		end.Number = each.task.number
-		each.stop(nil)
+		current := w.next()
+		end := w.execute(current)
+		end.Number = current.task.number
+		current.stop(nil)
 		w.mutex.Lock()
-		if !each.isDropped {
+		if !current.isDropped {
 			delete(w.runs, end.Number)
 			delete(w.reports, end.Number)
 			w.ends = append(w.ends, end)
@@ -86,70 +86,70 @@ func (w *Worker) next() *run {
 		for len(w.queue) == 0 {
 			w.work.Wait()
 		}
-		each := w.queue[0]
+		current := w.queue[0]
 		w.queue = w.queue[1:]
 		switch {
-		case each.isDropped:
-		case each.lease != 0 && !w.isHeld(each.lease):
-			w.giveBack(each)
+		case current.isDropped:
+		case current.lease != 0 && !w.isHeld(current.lease):
+			w.giveBack(current)
 			w.wakeLocked()
 		default:
-			each.hasBegun = true
-			return each
+			current.isStarted = true
+			return current
 		}
 	}
 }
 
-func (w *Worker) carryOut(each *run) (end *pb.TaskEnd) {
-	known, ok := w.handlers[each.task.Handler]
+func (w *Worker) execute(current *run) (end *pb.TaskEnd) {
+	entry, ok := w.handlers[current.task.Handler]
 	if !ok {
-		return failed(Final(fmt.Errorf("this worker has no handler %q", each.task.Handler)))
+		return failed(Final(fmt.Errorf("this worker has no handler %q", current.task.Handler)))
 	}
 	var err error
-	if each.task.Args, each.task.Named, err = decodeArguments(each.arguments); err != nil {
+	if current.task.Args, current.task.Named, err = decodeArguments(current.arguments); err != nil {
 		return failed(Final(err))
 	}
-	ctx := each.ctx
-	if each.limit > 0 {
-		limited, cancel := context.WithTimeout(ctx, each.limit)
+	ctx := current.ctx
+	if current.limit > 0 {
+		limited, cancel := context.WithTimeout(ctx, current.limit)
 		defer cancel()
 		ctx = limited
 	}
-	began, beganCPU := time.Now(), threadCPU()
-	if !each.expires.IsZero() && !began.Before(each.expires) {
-		return &pb.TaskEnd{Status: pb.TaskEnd_EXPIRED, Error: fmt.Sprintf("it had not begun when it expired, %s ago", began.Sub(each.expires))}
+	started, startedCPU := time.Now(), threadCPU()
+	if !current.expires.IsZero() && !started.Before(current.expires) {
+		return &pb.TaskEnd{Status: pb.TaskEnd_EXPIRED, Error: fmt.Sprintf("it had not begun when it expired, %s ago", started.Sub(current.expires))}
 	}
 	defer func() {
 		if panicked := recover(); panicked != nil {
 			end = failed(fmt.Errorf("panic: %v", panicked))
 			end.Traceback = string(debug.Stack())
 		}
-		end.WallS = time.Since(began).Seconds()
-		end.CpuS = (threadCPU() - beganCPU).Seconds()
-		end.Output = each.task.output.take()
+		end.WallS = time.Since(started).Seconds()
+		end.CpuS = (threadCPU() - startedCPU).Seconds()
+		end.Output = current.task.output.take()
 	}()
-	if each.isCheck {
-		answer, why, err := known.options.Check(ctx, each.task)
+	if current.isCheck {
+		answer, why, err := entry.options.Check(ctx, current.task)
 		if err != nil {
 			return failed(err)
 		}
 		return &pb.TaskEnd{Answer: string(answer), Why: why}
 	}
-	result, err := known.handler(ctx, each.task)
+	result, err := entry.handler(ctx, current.task)
 	if err != nil {
 		end = failed(err)
 		switch cause := context.Cause(ctx); {
 		case cause == nil:
 		case errors.Is(cause, context.DeadlineExceeded):
 			end.Status = pb.TaskEnd_TIMED_OUT
-			end.Error = fmt.Sprintf("handler %q ran longer than its timeout_s of %g", each.task.Handler, each.limit.Seconds())
+			end.Error = fmt.Sprintf("handler %q ran longer than its timeout_s of %g", current.task.Handler, current.limit.Seconds())
 		case errors.Is(cause, errLease):
 			end.Status, end.Error = pb.TaskEnd_LOST, errLease.Error()
 		default:
 			end.Status = pb.TaskEnd_CANCELLED
 		}
 		if end.Traceback == "" {
-			end.Traceback = whereIs(known.handler)
+			end.Traceback = sourceLocation(entry.handler)
 		}
 		return end
 	}
@@ -176,8 +176,8 @@ func failed(err error) *pb.TaskEnd {
 	return end
 }
 
-// whereIs returns a handler's source location, because Go errors carry no stack trace.
-func whereIs(handler Handler) string {
+// sourceLocation returns a handler's source location, because Go errors carry no stack trace.
+func sourceLocation(handler Handler) string {
 	function := runtime.FuncForPC(reflect.ValueOf(handler).Pointer())
 	file, line := function.FileLine(function.Entry())
 	return fmt.Sprintf("returned by %s (%s:%d)", function.Name(), file, line)

@@ -49,22 +49,22 @@ type Worker struct {
 
 	mutex   sync.Mutex // guards all following fields
 	work    *sync.Cond // signaled when a task may be able to start
-	news    chan struct{}
+	wakeups chan struct{}
 	session string
 	queue   []*run
 	runs    map[uint64]*run // received and unfinished tasks, by number
 	ends    []*pb.TaskEnd   // outcomes that have not been sent
 	reports map[uint64]*pb.TaskProgress
-	unheard []*pb.TasksEnded // sent, but not acknowledged
-	again   []*pb.TasksEnded // unacknowledged messages that must be resent
+	unacked []*pb.TasksEnded // sent, but not acknowledged
+	resend  []*pb.TasksEnded // unacknowledged messages that must be resent
 	serial  uint64
 	beats   map[uint64]time.Time
-	heard   time.Time // the send time of the last acknowledged heartbeat
+	ackedAt time.Time // the send time of the last acknowledged heartbeat
 	lease   uint64
-	until   time.Time
+	until   time.Time // the end of the lease
 	leaving bool
 	// The state of the current stream.
-	isWelcome, saidLeaving, drained bool
+	isWelcome, sentLeaving, drained bool
 }
 
 type registered struct {
@@ -92,7 +92,7 @@ func New(node string, settings ...Setting) *Worker {
 	host, _ := os.Hostname()
 	w := &Worker{
 		node: node, name: fmt.Sprintf("%s-%d", host, os.Getpid()), slots: 8, credentials: insecure.NewCredentials(),
-		handlers: map[string]registered{}, news: make(chan struct{}, 1), runs: map[uint64]*run{},
+		handlers: map[string]registered{}, wakeups: make(chan struct{}, 1), runs: map[uint64]*run{},
 		reports: map[uint64]*pb.TaskProgress{}, beats: map[uint64]time.Time{},
 	}
 	w.work = sync.NewCond(&w.mutex)
@@ -131,8 +131,8 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer connection.Close()
 	wait := reconnectMin
 	for {
-		began := time.Now()
-		err := w.converse(pb.NewWorkersClient(connection))
+		started := time.Now()
+		err := w.serveStream(pb.NewWorkersClient(connection))
 		switch status.Code(err) {
 		case codes.InvalidArgument, codes.Unauthenticated, codes.FailedPrecondition, codes.Unimplemented:
 			return fmt.Errorf("node %s refuses this worker: %s", w.node, status.Convert(err).Message())
@@ -140,14 +140,14 @@ func (w *Worker) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if wait *= 2; time.Since(began) > reconnectMax {
+		if wait *= 2; time.Since(started) > reconnectMax {
 			wait = reconnectMin
 		}
-		said := "the stream to the node ended; trying again"
-		if !w.hasBeenHeard() { // a node that rejects a certificate just closes the connection
-			said = "the node says nothing: is it there, and does it accept the certificate of this worker? Trying again"
+		text := "the stream to the node ended; trying again"
+		if !w.wasWelcomed() { // a node that rejects a certificate just closes the connection
+			text = "the node says nothing: is it there, and does it accept the certificate of this worker? Trying again"
 		}
-		slog.Warn(said, "node", w.node, "why", err)
+		slog.Warn(text, "node", w.node, "why", err)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -156,17 +156,17 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 }
 
-// hasBeenHeard reports whether the node answered on the last stream.
-func (w *Worker) hasBeenHeard() bool {
+// wasWelcomed reports whether the node answered on the last stream.
+func (w *Worker) wasWelcomed() bool {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
 	return w.isWelcome
 }
 
-// converse serves one stream until it ends.
-func (w *Worker) converse(client pb.WorkersClient) error {
-	ctx, hangUp := context.WithCancel(context.Background())
-	defer hangUp()
+// serveStream serves one stream until it ends.
+func (w *Worker) serveStream(client pb.WorkersClient) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	if w.token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+w.token)
 	}
@@ -181,31 +181,31 @@ func (w *Worker) converse(client pb.WorkersClient) error {
 	ended := make(chan error, 1)
 	go func() {
 		for {
-			word, err := stream.Recv()
+			message, err := stream.Recv()
 			if err != nil {
 				ended <- err
 				return
 			}
-			w.heed(word)
+			w.handle(message)
 		}
 	}()
 	beat := time.NewTicker(beatEvery)
 	defer beat.Stop()
 	for number := uint64(1); ; {
-		words, isOver := w.words()
-		if isOver {
+		outgoing, isFinished := w.outgoing()
+		if isFinished {
 			_ = stream.CloseSend()
 			return <-ended
 		}
-		for _, word := range words {
-			if stream.Send(word) != nil {
+		for _, message := range outgoing {
+			if stream.Send(message) != nil {
 				return <-ended
 			}
 		}
 		select {
 		case err := <-ended:
 			return err
-		case <-w.news:
+		case <-w.wakeups:
 		case <-beat.C:
 			if stream.Send(w.beat(number)) != nil {
 				return <-ended
@@ -220,8 +220,8 @@ func (w *Worker) hello() *pb.FromWorker {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
 	hello := &pb.WorkerHello{Protocol: protocol, Name: w.name, Slots: uint32(w.slots), Session: w.session}
-	for name, each := range w.handlers {
-		hello.Handlers = append(hello.Handlers, each.options.terms(name))
+	for name, entry := range w.handlers {
+		hello.Handlers = append(hello.Handlers, entry.options.terms(name))
 	}
 	for number := range w.runs {
 		hello.Numbers = append(hello.Numbers, number)
@@ -229,30 +229,30 @@ func (w *Worker) hello() *pb.FromWorker {
 	for _, end := range w.ends {
 		hello.Numbers = append(hello.Numbers, end.Number)
 	}
-	for _, said := range w.unheard {
-		for _, end := range said.Tasks {
+	for _, batch := range w.unacked {
+		for _, end := range batch.Tasks {
 			hello.Numbers = append(hello.Numbers, end.Number)
 		}
 	}
 	clear(w.beats)
-	w.heard = time.Now()
-	w.beats[0] = w.heard
-	w.isWelcome, w.saidLeaving, w.drained = false, false, false
+	w.ackedAt = time.Now()
+	w.beats[0] = w.ackedAt
+	w.isWelcome, w.sentLeaving, w.drained = false, false, false
 	return &pb.FromWorker{Word: &pb.FromWorker_Hello{Hello: hello}}
 }
 
-// words returns the messages to send now, and whether the stream is finished.
-func (w *Worker) words() ([]*pb.FromWorker, bool) {
+// outgoing returns the messages to send now, and whether the stream is finished.
+func (w *Worker) outgoing() ([]*pb.FromWorker, bool) {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
-	var words []*pb.FromWorker
+	var outgoing []*pb.FromWorker
 	if !w.isWelcome {
 		return nil, false
 	}
-	for _, said := range w.again {
-		words = append(words, &pb.FromWorker{Word: &pb.FromWorker_Ended{Ended: said}})
+	for _, batch := range w.resend {
+		outgoing = append(outgoing, &pb.FromWorker{Word: &pb.FromWorker_Ended{Ended: batch}})
 	}
-	w.again = nil
+	w.resend = nil
 	for len(w.ends) > 0 {
 		count, size := 0, 0
 		for count < min(len(w.ends), endsMax) && size < endsBytes {
@@ -260,20 +260,20 @@ func (w *Worker) words() ([]*pb.FromWorker, bool) {
 			count++
 		}
 		w.serial++
-		said := &pb.TasksEnded{Serial: w.serial, Tasks: w.ends[:count:count]}
+		batch := &pb.TasksEnded{Serial: w.serial, Tasks: w.ends[:count:count]}
 		w.ends = w.ends[count:]
-		w.unheard = append(w.unheard, said)
-		words = append(words, &pb.FromWorker{Word: &pb.FromWorker_Ended{Ended: said}})
+		w.unacked = append(w.unacked, batch)
+		outgoing = append(outgoing, &pb.FromWorker{Word: &pb.FromWorker_Ended{Ended: batch}})
 	}
 	for number, report := range w.reports {
-		words = append(words, &pb.FromWorker{Word: &pb.FromWorker_Progress{Progress: report}})
+		outgoing = append(outgoing, &pb.FromWorker{Word: &pb.FromWorker_Progress{Progress: report}})
 		delete(w.reports, number)
 	}
-	if w.leaving && !w.saidLeaving {
-		w.saidLeaving = true
-		words = append(words, &pb.FromWorker{Word: &pb.FromWorker_Leaving{Leaving: &pb.Leaving{}}})
+	if w.leaving && !w.sentLeaving {
+		w.sentLeaving = true
+		outgoing = append(outgoing, &pb.FromWorker{Word: &pb.FromWorker_Leaving{Leaving: &pb.Leaving{}}})
 	}
-	return words, w.drained && len(words) == 0 && len(w.runs) == 0 && len(w.unheard) == 0
+	return outgoing, w.drained && len(outgoing) == 0 && len(w.runs) == 0 && len(w.unacked) == 0
 }
 
 func (w *Worker) beat(number uint64) *pb.FromWorker {
@@ -283,50 +283,50 @@ func (w *Worker) beat(number uint64) *pb.FromWorker {
 	return &pb.FromWorker{Word: &pb.FromWorker_Beat{Beat: &pb.WorkerBeat{Number: number}}}
 }
 
-// heed handles a message from the node.
-func (w *Worker) heed(word *pb.ToWorker) {
+// handle processes a message from the node.
+func (w *Worker) handle(message *pb.ToWorker) {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
-	for len(w.unheard) > 0 && w.unheard[0].Serial <= word.Heard {
-		w.unheard = w.unheard[1:]
+	for len(w.unacked) > 0 && w.unacked[0].Serial <= message.Heard {
+		w.unacked = w.unacked[1:]
 	}
-	switch said := word.Word.(type) {
+	switch body := message.Word.(type) {
 	case *pb.ToWorker_Welcome:
 		w.isWelcome = true
-		w.again = append([]*pb.TasksEnded(nil), w.unheard...)
-		if !said.Welcome.IsResumed {
-			w.begin(said.Welcome.Session)
+		w.resend = append([]*pb.TasksEnded(nil), w.unacked...)
+		if !body.Welcome.IsResumed {
+			w.startSession(body.Welcome.Session)
 		}
 	case *pb.ToWorker_Run:
-		for _, task := range said.Run.Tasks {
-			each := newRun(w, task)
-			w.runs[task.Number] = each
-			w.queue = append(w.queue, each)
+		for _, task := range body.Run.Tasks {
+			current := newRun(w, task)
+			w.runs[task.Number] = current
+			w.queue = append(w.queue, current)
 		}
 		w.work.Broadcast()
 	case *pb.ToWorker_Cancel:
-		for _, number := range said.Cancel.Numbers {
-			if each := w.runs[number]; each != nil {
-				each.stop(errCancelled)
-				w.giveBack(each)
+		for _, number := range body.Cancel.Numbers {
+			if current := w.runs[number]; current != nil {
+				current.stop(errCancelled)
+				w.giveBack(current)
 			}
 		}
 	case *pb.ToWorker_Recall:
-		for _, number := range said.Recall.Numbers {
-			if each := w.runs[number]; each != nil {
-				w.giveBack(each)
+		for _, number := range body.Recall.Numbers {
+			if current := w.runs[number]; current != nil {
+				w.giveBack(current)
 			}
 		}
 	case *pb.ToWorker_Beat:
 		// Count from when the heartbeat was sent, so that network delay cannot extend a lease or an expiry.
-		if sent, ok := w.beats[said.Beat.Number]; ok {
+		if sent, ok := w.beats[body.Beat.Number]; ok {
 			for number := range w.beats {
-				if number < said.Beat.Number {
+				if number < body.Beat.Number {
 					delete(w.beats, number)
 				}
 			}
-			w.heard, w.lease = sent, said.Beat.Lease
-			w.until = sent.Add(time.Duration(said.Beat.LeaseLeftS * float64(time.Second)))
+			w.ackedAt, w.lease = sent, body.Beat.Lease
+			w.until = sent.Add(time.Duration(body.Beat.LeaseLeftS * float64(time.Second)))
 		}
 	case *pb.ToWorker_Drain:
 		w.drained = true
@@ -334,23 +334,23 @@ func (w *Worker) heed(word *pb.ToWorker) {
 	w.wakeLocked()
 }
 
-// begin starts a new session. The node has reassigned the current tasks, so they are stopped and not reported.
-func (w *Worker) begin(session string) {
-	for _, each := range w.runs {
-		each.isDropped = true
-		each.stop(errCancelled)
+// startSession starts a new session. The node has reassigned the current tasks, so they are stopped and not reported.
+func (w *Worker) startSession(session string) {
+	for _, current := range w.runs {
+		current.isDropped = true
+		current.stop(errCancelled)
 	}
-	w.session, w.serial, w.queue, w.ends, w.unheard, w.again = session, 0, nil, nil, nil, nil
+	w.session, w.serial, w.queue, w.ends, w.unacked, w.resend = session, 0, nil, nil, nil, nil
 	clear(w.runs)
 	clear(w.reports)
 }
 
 // giveBack returns a task to the node, unless it has started.
-func (w *Worker) giveBack(each *run) {
-	if !each.hasBegun {
-		each.isDropped = true // its entry in the queue will be skipped
-		delete(w.runs, each.task.number)
-		w.ends = append(w.ends, &pb.TaskEnd{Number: each.task.number, Status: pb.TaskEnd_RETURNED})
+func (w *Worker) giveBack(current *run) {
+	if !current.isStarted {
+		current.isDropped = true // its entry in the queue will be skipped
+		delete(w.runs, current.task.number)
+		w.ends = append(w.ends, &pb.TaskEnd{Number: current.task.number, Status: pb.TaskEnd_RETURNED})
 	}
 }
 
@@ -362,7 +362,7 @@ func (w *Worker) wake() {
 
 func (w *Worker) wakeLocked() {
 	select {
-	case w.news <- struct{}{}:
+	case w.wakeups <- struct{}{}:
 	default:
 	}
 }
@@ -371,11 +371,11 @@ func (w *Worker) wakeLocked() {
 func (w *Worker) watchLeases() {
 	for range time.Tick(100 * time.Millisecond) {
 		w.mutex.Lock()
-		for _, each := range w.runs {
-			if each.hasBegun && each.lease != 0 && !w.isHeld(each.lease) {
-				each.stop(errLease)
-				if each.lease != w.lease || time.Now().After(w.until) {
-					fmt.Fprintf(os.Stderr, "task %d of %s does not stop, and its lease is over: the process ends\n", each.task.Key, each.task.Handler)
+		for _, current := range w.runs {
+			if current.isStarted && current.lease != 0 && !w.isHeld(current.lease) {
+				current.stop(errLease)
+				if current.lease != w.lease || time.Now().After(w.until) {
+					fmt.Fprintf(os.Stderr, "task %d of %s does not stop, and its lease is over: the process ends\n", current.task.Key, current.task.Handler)
 					os.Exit(outlivedExit)
 				}
 			}

@@ -19,7 +19,7 @@ from quorate import KeyService
 from quorate.consensus import TAKEN, DataDirectoryError
 
 MEMBERS = os.environ.get("LOCKS_MEMBERS", "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402").split(",")
-FOR_EVER_MS = 1 << 61
+FOREVER_MS = 1 << 61
 
 
 def join_group() -> KeyService:
@@ -48,7 +48,7 @@ app = FastAPI(lifespan=lifespan)
 async def lock(name: str) -> dict[str, Any]:
     keys: KeyService = app.state.keys
     [spare] = await keys.areserve(1)
-    key = (await keys.abind(name, spare, FOR_EVER_MS)).key
+    key = (await keys.abind(name, spare, FOREVER_MS)).key
     [answer] = await keys.aclaim([(key, 0)])
     if answer.kind not in TAKEN:
         raise HTTPException(409, f"{name} is held by another")

@@ -42,6 +42,6 @@ async def place_order(order: int, to: str, tasks: Tasks) -> dict[str, int]:
 
 
 @app.get("/tasks/{key}")
-async def look(key: int, tasks: Tasks) -> dict[str, Any]:
+async def task_status(key: int, tasks: Tasks) -> dict[str, Any]:
     status = await tasks.status(key)
     return {"state": status.state.value, "result": await tasks.result(key) if status.state is TaskState.DONE else None}

@@ -18,16 +18,16 @@ outbox = Outbox(Client(settings.QUORATE_API))
 @csrf_exempt
 @require_POST
 @transaction.atomic
-def make(request: HttpRequest) -> JsonResponse:
+def create_order(request: HttpRequest) -> JsonResponse:
     order = Order.objects.create(item=request.POST["item"])
     order.task_key = outbox.submit(connection, "ship", order.id)
     order.save()
     return JsonResponse({"order": order.id, "task": order.task_key})
 
 
-def tell(request: HttpRequest, number: int) -> JsonResponse:
+def show_order(request: HttpRequest, number: int) -> JsonResponse:
     order = get_object_or_404(Order, pk=number)
     return JsonResponse({"item": order.item, "shipped": order.shipped_at is not None})
 
 
-urlpatterns = [path("orders", make), path("orders/<int:number>", tell)]
+urlpatterns = [path("orders", create_order), path("orders/<int:number>", show_order)]

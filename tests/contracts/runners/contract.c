@@ -1,4 +1,4 @@
-/* The handlers of the contract, see sync_handlers.py. */
+/* The C version of the handlers that the runner contract tests use. sync_handlers.py has the Python version. */
 #include <signal.h>
 #include <stdio.h>
 #include <time.h>
@@ -36,7 +36,7 @@ QUORATE_HANDLERS {
 
 static int is(const char *name, const char *other) { return !strcmp(name, other); }
 
-static void rest(double for_ms) {
+static void sleep_ms(double for_ms) {
     struct timespec time = {(time_t)(for_ms / 1000), (long)(for_ms * 1e6) % 1000000000};
     nanosleep(&time, NULL);
 }
@@ -52,11 +52,11 @@ static void burn(double for_ms) {
     while (cpu_ms() < end) continue;
 }
 
-/* The argument as text that ends; "" if it is none. */
-static char *text_of(const uint8_t *in, size_t in_size, size_t index, const char *name, char *text, size_t room) {
+/* Copies an argument into `text` as a NUL-terminated string, which is empty if the argument is missing. */
+static char *text_of(const uint8_t *in, size_t in_size, size_t index, const char *name, char *text, size_t capacity) {
     size_t length = 0;
     const char *data = quorate_data(quorate_argument(in, in_size, index, name), &length);
-    snprintf(text, room, "%.*s", data ? (int)length : 0, data ? data : "");
+    snprintf(text, capacity, "%.*s", data ? (int)length : 0, data ? data : "");
     return text;
 }
 
@@ -82,14 +82,14 @@ int quorate_run(const char *name, const uint8_t *in, size_t in_size, uint8_t **o
         return quorate_give(out, out_size, QUORATE_TEXT, both, (size_t)length);
     }
     if (is(name, "about")) {
-        uint8_t told[200] = {0x94, 0xcf};
-        for (int each = 0; each < 8; each++) told[2 + each] = (uint8_t)(context->key >> (56 - 8 * each));
-        told[10] = (uint8_t)context->attempt;
-        int length = snprintf((char *)told + 12, 150, "%s", name);
-        told[11] = (uint8_t)(0xa0 | length);
-        told[12 + length] = (uint8_t)(0xa0 | strlen(context->kind));
-        strcpy((char *)told + 13 + length, context->kind);
-        return quorate_give(out, out_size, QUORATE_ENCODED, told, 13 + (size_t)length + strlen(context->kind));
+        uint8_t encoded[200] = {0x94, 0xcf};
+        for (int each = 0; each < 8; each++) encoded[2 + each] = (uint8_t)(context->key >> (56 - 8 * each));
+        encoded[10] = (uint8_t)context->attempt;
+        int length = snprintf((char *)encoded + 12, 150, "%s", name);
+        encoded[11] = (uint8_t)(0xa0 | length);
+        encoded[12 + length] = (uint8_t)(0xa0 | strlen(context->kind));
+        strcpy((char *)encoded + 13 + length, context->kind);
+        return quorate_give(out, out_size, QUORATE_ENCODED, encoded, 13 + (size_t)length + strlen(context->kind));
     }
     if (is(name, "traced")) return quorate_give(out, out_size, QUORATE_TEXT, context->trace, strlen(context->trace));
     if (is(name, "fail")) {
@@ -110,30 +110,30 @@ int quorate_run(const char *name, const uint8_t *in, size_t in_size, uint8_t **o
     }
     if (is(name, "crash")) raise(SIGSEGV);
     if (is(name, "limited")) {
-        while (!context->is_cancelled) rest(1);
+        while (!context->is_cancelled) sleep_ms(1);
         return QUORATE_FAILED;
     }
     if (is(name, "finish")) {
-        while (!context->is_cancelled) rest(1);
+        while (!context->is_cancelled) sleep_ms(1);
         return quorate_give(out, out_size, QUORATE_TEXT, "finished", 8);
     }
     if (is(name, "wait") || is(name, "alone") || is(name, "deaf") || is(name, "stubborn")) {
-        int heeds = is(name, "wait") || is(name, "alone");
+        int is_cancellable = is(name, "wait") || is(name, "alone");
         touch(text_of(in, in_size, 0, "started", first, sizeof first));
         text_of(in, in_size, 1, "go", second, sizeof second);
-        while (access(second, F_OK) && !(heeds && context->is_cancelled)) rest(2);
-        return heeds && context->is_cancelled ? QUORATE_FAILED : QUORATE_DONE;
+        while (access(second, F_OK) && !(is_cancellable && context->is_cancelled)) sleep_ms(2);
+        return is_cancellable && context->is_cancelled ? QUORATE_FAILED : QUORATE_DONE;
     }
     if (is(name, "look_up")) {
         touch(text_of(in, in_size, 0, "started", first, sizeof first));
-        while (!context->is_cancelled) rest(1);
+        while (!context->is_cancelled) sleep_ms(1);
         snprintf(second, sizeof second, "%.900s.stopped", first);
         touch(second);
     }
     if (is(name, "report")) {
         context->progress(1, 3, "one of three");
         text_of(in, in_size, 0, "go", first, sizeof first);
-        while (access(first, F_OK)) rest(2);
+        while (access(first, F_OK)) sleep_ms(2);
     }
     if (is(name, "speak")) {
         snprintf(second, sizeof second, "logged %.900s", text_of(in, in_size, 0, "text", first, sizeof first));
@@ -141,7 +141,7 @@ int quorate_run(const char *name, const uint8_t *in, size_t in_size, uint8_t **o
     }
     if (is(name, "burn") || is(name, "nap")) {
         quorate_value for_ms = quorate_argument(in, in_size, 0, "for_ms");
-        if (is(name, "nap")) rest(quorate_number(for_ms, 0));
+        if (is(name, "nap")) sleep_ms(quorate_number(for_ms, 0));
         else burn(quorate_number(for_ms, 0));
         return quorate_give(out, out_size, QUORATE_ENCODED, for_ms.bytes, for_ms.size);
     }
@@ -149,11 +149,11 @@ int quorate_run(const char *name, const uint8_t *in, size_t in_size, uint8_t **o
 }
 
 int quorate_check(const char *name, const uint8_t *in, size_t in_size, quorate_context *context) {
-    char said[20];
+    char answer[20];
     (void)name;
     (void)context;
-    text_of(in, in_size, 0, "said", said, sizeof said);
-    return is(said, "yes") ? QUORATE_HAPPENED : is(said, "no") ? QUORATE_DID_NOT : QUORATE_UNKNOWN;
+    text_of(in, in_size, 0, "said", answer, sizeof answer);
+    return is(answer, "yes") ? QUORATE_HAPPENED : is(answer, "no") ? QUORATE_DID_NOT : QUORATE_UNKNOWN;
 }
 
 void quorate_free(uint8_t *out) { free(out); }

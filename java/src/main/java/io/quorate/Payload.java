@@ -45,10 +45,10 @@ public final class Payload {
     /** Decodes the arguments of a task. Throws {@link PayloadException} if they are malformed. */
     @SuppressWarnings("unchecked")
     public static Arguments arguments(byte[] bytes) {
-        if (decode(bytes) instanceof List<?> both
-                && both.size() == 2
-                && both.get(0) instanceof List<?> positional
-                && both.get(1) instanceof Map<?, ?> named) {
+        if (decode(bytes) instanceof List<?> pair
+                && pair.size() == 2
+                && pair.get(0) instanceof List<?> positional
+                && pair.get(1) instanceof Map<?, ?> named) {
             return new Arguments((List<Object>) positional, (Map<Object, Object>) named);
         }
         throw new PayloadException("the payload is not a valid encoding of task arguments");
@@ -64,26 +64,26 @@ public final class Payload {
             converted = convert(number, type);
         }
         if (converted == null) {
-            String wanted = type.getSimpleName();
+            String expected = type.getSimpleName();
             throw new PayloadException("the argument '" + name + "' is a " + value.getClass().getSimpleName()
-                    + (value instanceof Number ? " (" + value + ")" : "") + ", but the handler expects a " + wanted);
+                    + (value instanceof Number ? " (" + value + ")" : "") + ", but the handler expects a " + expected);
         }
         return type.cast(converted);
     }
 
     private static Object convert(Number number, Class<?> type) {
-        if (number instanceof Long whole) {
-            if (type == Integer.class && whole == whole.intValue()) {
-                return whole.intValue();
+        if (number instanceof Long integer) {
+            if (type == Integer.class && integer == integer.intValue()) {
+                return integer.intValue();
             }
-            if (type == Double.class && whole == (long) whole.doubleValue()) {
-                return whole.doubleValue();
+            if (type == Double.class && integer == (long) integer.doubleValue()) {
+                return integer.doubleValue();
             }
             if (type == BigInteger.class) {
-                return BigInteger.valueOf(whole);
+                return BigInteger.valueOf(integer);
             }
             if (type == BigDecimal.class) {
-                return BigDecimal.valueOf(whole);
+                return BigDecimal.valueOf(integer);
             }
         }
         return null;

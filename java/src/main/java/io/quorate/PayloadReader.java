@@ -98,7 +98,7 @@ final class PayloadReader {
     }
 
     private List<Object> list(int size, int depth) {
-        List<Object> items = new ArrayList<>(claimed(size, depth));
+        List<Object> items = new ArrayList<>(checkedSize(size, depth));
         for (int index = 0; index < size; index++) {
             items.add(read(depth + 1));
         }
@@ -106,7 +106,7 @@ final class PayloadReader {
     }
 
     private Map<Object, Object> map(int size, int depth) {
-        Map<Object, Object> entries = new LinkedHashMap<>(2 * claimed(size, depth));
+        Map<Object, Object> entries = new LinkedHashMap<>(2 * checkedSize(size, depth));
         for (int index = 0; index < size; index++) {
             Object key = read(depth + 1);
             entries.put(key, read(depth + 1));
@@ -114,7 +114,7 @@ final class PayloadReader {
         return entries;
     }
 
-    private int claimed(int size, int depth) {
+    private int checkedSize(int size, int depth) {
         if (depth > Payload.DEPTH_MAX || size < 0 || size > in.remaining()) {
             throw new PayloadException("a container claims " + size + " items at depth " + depth);
         }

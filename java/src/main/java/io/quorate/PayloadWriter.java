@@ -18,11 +18,11 @@ import java.util.UUID;
 
 /** Encodes values as MessagePack. */
 final class PayloadWriter {
-    private static final int FIRST_BYTES = 64;
-    private static final int LONGEST_HEAD = 9;
-    private static final int PLACES_TOLD = 10;
+    private static final int INITIAL_BYTES = 64;
+    private static final int HEADER_BYTES_MAX = 9;
+    private static final int ERROR_PATH_DEPTH_MAX = 10;
 
-    private ByteBuffer out = ByteBuffer.allocate(FIRST_BYTES);
+    private ByteBuffer out = ByteBuffer.allocate(INITIAL_BYTES);
 
     byte[] toBytes() {
         return Arrays.copyOf(out.array(), out.position());
@@ -35,13 +35,13 @@ final class PayloadWriter {
         } else if (value instanceof String text) {
             text(text);
         } else if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
-            whole(((Number) value).longValue());
-        } else if (value instanceof Boolean yes) {
-            head(yes ? 0xc3 : 0xc2);
+            integer(((Number) value).longValue());
+        } else if (value instanceof Boolean flag) {
+            head(flag ? 0xc3 : 0xc2);
         } else if (value instanceof Double || value instanceof Float) {
             head(0xcb).putDouble(((Number) value).doubleValue());
         } else if (value instanceof byte[] bytes) {
-            sized(bytes.length, 0xc4, 0xc5, 0xc6);
+            lengthHeader(bytes.length, 0xc4, 0xc5, 0xc6);
             raw(bytes);
         } else if (value instanceof CharSequence) {
             text(value.toString());
@@ -62,7 +62,7 @@ final class PayloadWriter {
             if (big.bitLength() == 64) {
                 head(0xcf).putLong(big.longValue());
             } else {
-                whole(big.longValue());
+                integer(big.longValue());
             }
         } else if (value instanceof BigDecimal decimal) {
             extension(Payload.DECIMAL, decimal.toString().getBytes(StandardCharsets.US_ASCII));
@@ -74,12 +74,12 @@ final class PayloadWriter {
             extension(Payload.UUID, bytes);
         } else if (value instanceof LocalDate day) {
             extension(Payload.DATE, day.toString().getBytes(StandardCharsets.US_ASCII));
-        } else if (value instanceof OffsetDateTime moment) {
-            moment(moment);
-        } else if (value instanceof ZonedDateTime moment) {
-            moment(moment.toOffsetDateTime());
-        } else if (value instanceof Instant moment) {
-            moment(moment.atOffset(ZoneOffset.UTC));
+        } else if (value instanceof OffsetDateTime dateTime) {
+            dateTime(dateTime);
+        } else if (value instanceof ZonedDateTime dateTime) {
+            dateTime(dateTime.toOffsetDateTime());
+        } else if (value instanceof Instant dateTime) {
+            dateTime(dateTime.atOffset(ZoneOffset.UTC));
         } else {
             return false;
         }
@@ -88,7 +88,7 @@ final class PayloadWriter {
 
     private void container(Object value, int depth) {
         if (value instanceof Map<?, ?> map) {
-            sized(map.size(), 0x80, 0xde, 0xdf);
+            lengthHeader(map.size(), 0x80, 0xde, 0xdf);
             for (Map.Entry<?, ?> entry : map.entrySet()) {
                 Object key = entry.getKey();
                 if (!(key instanceof CharSequence || key instanceof Long || key instanceof Integer)) {
@@ -99,14 +99,14 @@ final class PayloadWriter {
                 item(entry.getValue(), key, depth);
             }
         } else if (value instanceof Collection<?> items) {
-            sized(items.size(), 0x90, 0xdc, 0xdd);
+            lengthHeader(items.size(), 0x90, 0xdc, 0xdd);
             int index = 0;
             for (Object item : items) {
                 item(item, index++, depth);
             }
         } else if (value.getClass().isArray()) {
             int length = Array.getLength(value);
-            sized(length, 0x90, 0xdc, 0xdd);
+            lengthHeader(length, 0x90, 0xdc, 0xdd);
             for (int index = 0; index < length; index++) {
                 item(Array.get(value, index), index, depth);
             }
@@ -115,18 +115,18 @@ final class PayloadWriter {
         }
     }
 
-    private void item(Object value, Object place, int depth) {
+    private void item(Object value, Object keyOrIndex, int depth) {
         try {
             write(value, depth + 1);
         } catch (PayloadException error) {
-            if (depth >= PLACES_TOLD) {
+            if (depth >= ERROR_PATH_DEPTH_MAX) {
                 throw error;
             }
-            throw new PayloadException("at " + place + ": " + error.getMessage());
+            throw new PayloadException("at " + keyOrIndex + ": " + error.getMessage());
         }
     }
 
-    private void whole(long value) {
+    private void integer(long value) {
         if (value >= -32 && value <= 127) {
             head((int) value & 0xff);
         } else if (value == (byte) value) {
@@ -145,24 +145,24 @@ final class PayloadWriter {
         if (bytes.length < 32) {
             head(0xa0 | bytes.length);
         } else {
-            sized(bytes.length, 0xd9, 0xda, 0xdb);
+            lengthHeader(bytes.length, 0xd9, 0xda, 0xdb);
         }
         raw(bytes);
     }
 
-    private void moment(OffsetDateTime moment) {
-        String text = moment.truncatedTo(ChronoUnit.MICROS).toString();
+    private void dateTime(OffsetDateTime dateTime) {
+        String text = dateTime.truncatedTo(ChronoUnit.MICROS).toString();
         extension(Payload.DATETIME, text.getBytes(StandardCharsets.US_ASCII));
     }
 
     private void extension(int type, byte[] bytes) {
-        sized(bytes.length, 0xc7, 0xc8, 0xc9);
-        room(1).put((byte) type);
+        lengthHeader(bytes.length, 0xc7, 0xc8, 0xc9);
+        ensureCapacity(1).put((byte) type);
         raw(bytes);
     }
 
     /** Writes a length header. {@code small} is the code for an 8-bit length, or for a fixarray or fixmap. */
-    private void sized(int length, int small, int medium, int large) {
+    private void lengthHeader(int length, int small, int medium, int large) {
         if ((small == 0x80 || small == 0x90) && length < 16) {
             head(small | length);
         } else if (small != 0x80 && small != 0x90 && length < 256) {
@@ -175,14 +175,14 @@ final class PayloadWriter {
     }
 
     private ByteBuffer head(int code) {
-        return room(LONGEST_HEAD).put((byte) code);
+        return ensureCapacity(HEADER_BYTES_MAX).put((byte) code);
     }
 
     private void raw(byte[] bytes) {
-        room(bytes.length).put(bytes);
+        ensureCapacity(bytes.length).put(bytes);
     }
 
-    private ByteBuffer room(int bytes) {
+    private ByteBuffer ensureCapacity(int bytes) {
         if (out.remaining() < bytes) {
             ByteBuffer larger = ByteBuffer.allocate(Math.max(out.capacity() * 2, out.position() + bytes));
             out = larger.put(out.flip());

@@ -53,7 +53,7 @@ public final class Call {
             // The message is left out, because database drivers may include passwords in it.
             why = "the check failed: " + error.getClass().getName();
         }
-        String said = answer == null ? "unknown" : answer.name().toLowerCase(java.util.Locale.ROOT).replace('_', ' ');
-        return Payload.encode(List.of(said, why));
+        String text = answer == null ? "unknown" : answer.name().toLowerCase(java.util.Locale.ROOT).replace('_', ' ');
+        return Payload.encode(List.of(text, why));
     }
 }

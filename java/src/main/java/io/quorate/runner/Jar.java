@@ -27,7 +27,7 @@ import java.util.jar.JarFile;
  * <p>Only classes that refer to this API are loaded in the search for handlers, which keeps large jars cheap.
  */
 public final class Jar {
-    private static final byte[] MENTION = "io/quorate/".getBytes(StandardCharsets.US_ASCII);
+    private static final byte[] API_PACKAGE = "io/quorate/".getBytes(StandardCharsets.US_ASCII);
 
     private final Path path;
     private final ClassLoader loader;
@@ -36,14 +36,14 @@ public final class Jar {
     /** Loads the handlers. If a class cannot be used, the exception names it and gives the reason. */
     public Jar(String path) throws IOException {
         this.path = Path.of(path);
-        URL[] places = {this.path.toUri().toURL()};
-        loader = new URLClassLoader(this.path.getFileName().toString(), places, Jar.class.getClassLoader());
+        URL[] urls = {this.path.toUri().toURL()};
+        loader = new URLClassLoader(this.path.getFileName().toString(), urls, Jar.class.getClassLoader());
         Thread.currentThread().setContextClassLoader(loader);
         for (String name : candidates()) {
             Class<?> candidate = load(name);
             int modifiers = candidate.getModifiers();
             if (Handler.class.isAssignableFrom(candidate) && !Modifier.isAbstract(modifiers)) {
-                handlers.add(make(candidate));
+                handlers.add(instantiate(candidate));
             }
         }
     }
@@ -69,7 +69,7 @@ public final class Jar {
                 String file = entry.getName();
                 if (file.endsWith(".class") && !file.startsWith("META-INF/") && !file.startsWith("io/quorate/")) {
                     try (InputStream in = jar.getInputStream(entry)) {
-                        if (mentions(in.readAllBytes())) {
+                        if (refersToApi(in.readAllBytes())) {
                             names.add(file.substring(0, file.length() - ".class".length()).replace('/', '.'));
                         }
                     }
@@ -80,13 +80,13 @@ public final class Jar {
         return names;
     }
 
-    private static boolean mentions(byte[] bytes) {
-        for (int at = 0; at <= bytes.length - MENTION.length; at++) {
+    private static boolean refersToApi(byte[] bytes) {
+        for (int at = 0; at <= bytes.length - API_PACKAGE.length; at++) {
             int same = 0;
-            while (same < MENTION.length && bytes[at + same] == MENTION[same]) {
+            while (same < API_PACKAGE.length && bytes[at + same] == API_PACKAGE[same]) {
                 same++;
             }
-            if (same == MENTION.length) {
+            if (same == API_PACKAGE.length) {
                 return true;
             }
         }
@@ -101,27 +101,27 @@ public final class Jar {
         }
     }
 
-    private static Handler make(Class<?> kind) {
+    private static Handler instantiate(Class<?> type) {
         try {
-            Constructor<?> constructor = kind.getDeclaredConstructor();
+            Constructor<?> constructor = type.getDeclaredConstructor();
             constructor.setAccessible(true);
             return (Handler) constructor.newInstance();
         } catch (NoSuchMethodException error) {
-            throw new IllegalArgumentException(kind.getName() + " needs a constructor without parameters", error);
+            throw new IllegalArgumentException(type.getName() + " needs a constructor without parameters", error);
         } catch (InvocationTargetException error) {
             throw new IllegalArgumentException(
-                    kind.getName() + " cannot be instantiated: " + error.getCause(), error.getCause());
+                    type.getName() + " cannot be instantiated: " + error.getCause(), error.getCause());
         } catch (ReflectiveOperationException | RuntimeException error) {
-            throw new IllegalArgumentException(kind.getName() + " cannot be instantiated: " + error, error);
+            throw new IllegalArgumentException(type.getName() + " cannot be instantiated: " + error, error);
         }
     }
 
     private static Map<String, Object> declaration(Handler handler) {
-        Class<?> kind = handler.getClass();
+        Class<?> type = handler.getClass();
         Map<String, Object> declared = new LinkedHashMap<>();
-        declared.put("name", kind.getSimpleName());
+        declared.put("name", type.getSimpleName());
         declared.put("has_check", handler instanceof Check);
-        Options options = kind.getAnnotation(Options.class);
+        Options options = type.getAnnotation(Options.class);
         if (options != null) {
             put(declared, "name", options.name());
             put(declared, "lane", options.lane());

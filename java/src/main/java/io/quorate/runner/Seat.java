@@ -28,8 +28,8 @@ public final class Seat {
     private final Output.Capture output = Output.open();
     private final long number;
     private final Reports reports;
-    private long running;
-    private volatile long stopped;
+    private long running; // the number of the current run, or 0
+    private volatile long stopped; // the number of the last run that was asked to stop
 
     /** Creates a slot for the current thread. */
     public Seat(long number, Reports reports) {
@@ -65,13 +65,13 @@ public final class Seat {
         try {
             result = isCheck ? call.check(context, arguments) : call.run(context, arguments);
         } catch (Throwable error) {
-            return told(2, failure(error));
+            return tagged(2, failure(error));
         } finally {
             end();
         }
         String printed = output.take();
         if (printed != null) {
-            return told(1, Arrays.asList(result, printed));
+            return tagged(1, Arrays.asList(result, printed));
         }
         return result == null ? null : prefixed(0, result);
     }
@@ -101,6 +101,7 @@ public final class Seat {
         Thread.interrupted(); // clear a late interrupt, so that it cannot affect the next run
     }
 
+    /** Returns the message, stack trace, class names, retry delay, whether the failure is final, and the output. */
     private List<Object> failure(Throwable error) {
         List<String> classes = new ArrayList<>();
         for (Class<?> kind = error.getClass();
@@ -119,7 +120,7 @@ public final class Seat {
         Double afterS = error instanceof RetryLater later ? later.afterS : null;
         return Arrays.asList(
                 error.getClass().getName() + (message == null ? "" : ": " + message),
-                ours(trace.toString()),
+                withoutRunnerFrames(trace.toString()),
                 classes,
                 afterS,
                 error instanceof PayloadException,
@@ -127,7 +128,7 @@ public final class Seat {
     }
 
     /** Returns the stack trace without the runner's own frames. */
-    private static String ours(String trace) {
+    private static String withoutRunnerFrames(String trace) {
         StringBuilder kept = new StringBuilder();
         for (String line : trace.split("\n")) {
             if (!line.startsWith("\tat io.quorate.runner.")) {
@@ -137,13 +138,13 @@ public final class Seat {
         return kept.toString();
     }
 
-    private static byte[] told(int what, List<Object> values) {
-        return prefixed(what, Payload.encode(values));
+    private static byte[] tagged(int tag, List<Object> values) {
+        return prefixed(tag, Payload.encode(values));
     }
 
-    private static byte[] prefixed(int what, byte[] bytes) {
+    private static byte[] prefixed(int tag, byte[] bytes) {
         byte[] all = new byte[bytes.length + 1];
-        all[0] = (byte) what;
+        all[0] = (byte) tag;
         System.arraycopy(bytes, 0, all, 1, bytes.length);
         return all;
     }

@@ -14,6 +14,7 @@ import io.quorate.runner.Seat;
 import io.quorate.v1.CheckOfHandler;
 import io.quorate.v1.FromWorker;
 import io.quorate.v1.HandlerTerms;
+import io.quorate.v1.Leaving;
 import io.quorate.v1.RetryTerms;
 import io.quorate.v1.TaskEnd;
 import io.quorate.v1.TaskProgress;
@@ -38,7 +39,7 @@ import java.util.concurrent.TimeUnit;
 public final class RemoteWorker {
     private static final int MESSAGE_BYTES_MAX = 16 << 20;
     private static final long SECOND = TimeUnit.SECONDS.toNanos(1);
-    private static final long LOOK_MS = 50;
+    private static final long CHECK_EVERY_MS = 50;
     private static final long RECONNECT_MIN_MS = 100;
     private static final long RECONNECT_MAX_MS = 5_000;
     private static final int OUTLIVED_EXIT_CODE = 72;
@@ -55,17 +56,17 @@ public final class RemoteWorker {
     private final CountDownLatch ended = new CountDownLatch(1);
 
     // The following fields are guarded by `this`.
-    private final Said said;
+    private final OutgoingMessages outgoing;
     private final Map<Long, Run> runs = new HashMap<>(); // received and unfinished tasks, by number
     private final ArrayDeque<Run> queue = new ArrayDeque<>();
     private final Map<Long, Long> beats = new HashMap<>(); // the send time of each heartbeat, by number
-    private long heardNanos; // the send time of the last acknowledged heartbeat
+    private long acknowledgedBeatNanos; // the send time of the last acknowledged heartbeat
     private long lease;
     private long leaseEndNanos;
     private boolean isWelcome; // this field and the next three describe the current stream
     private boolean isDrained;
     private boolean isBroken;
-    private Status why;
+    private Status streamStatus;
     private boolean isLeaving;
 
     /** Creates a worker for the node at "host:port". {@code token} may be null. */
@@ -79,7 +80,7 @@ public final class RemoteWorker {
             terms[at] = terms((Map<?, ?>) declared.get(at));
             calls.put(terms[at].getName(), jar.call(at, terms[at].getName()));
         }
-        said = new Said("java-" + ProcessHandle.current().pid(), slots, List.of(terms));
+        outgoing = new OutgoingMessages("java-" + ProcessHandle.current().pid(), slots, List.of(terms));
         for (int number = 1; number <= slots; number++) {
             daemon("task-" + number, number, this::serveSeat);
         }
@@ -97,8 +98,8 @@ public final class RemoteWorker {
         long waitMs = RECONNECT_MIN_MS;
         try {
             while (true) {
-                long began = System.nanoTime();
-                Status end = converse(channel);
+                long startedNanos = System.nanoTime();
+                Status end = serveStream(channel);
                 if (REFUSALS.contains(end.getCode())) {
                     return "node " + node + " refuses this worker: " + end.getDescription();
                 }
@@ -106,7 +107,9 @@ public final class RemoteWorker {
                     if (isLeaving) {
                         return null;
                     }
-                    waitMs = System.nanoTime() - began > 5 * SECOND ? RECONNECT_MIN_MS : Math.min(2 * waitMs, RECONNECT_MAX_MS);
+                    waitMs = System.nanoTime() - startedNanos > 5 * SECOND
+                            ? RECONNECT_MIN_MS
+                            : Math.min(2 * waitMs, RECONNECT_MAX_MS);
                     System.err.println("node " + node + ": " + reason(end) + "; trying again");
                     wait(waitMs);
                 }
@@ -123,8 +126,8 @@ public final class RemoteWorker {
         while (cause != null && cause.getCause() != null) {
             cause = cause.getCause();
         }
-        String said = cause == null ? end.getDescription() : cause.getMessage();
-        return isWelcome ? said : said + " (is it there, and does it accept the certificate of this worker?)";
+        String text = cause == null ? end.getDescription() : cause.getMessage();
+        return isWelcome ? text : text + " (is it there, and does it accept the certificate of this worker?)";
     }
 
     /** Stops accepting tasks, and waits until the node has acknowledged the outcomes of the running ones. */
@@ -135,13 +138,13 @@ public final class RemoteWorker {
         }
         try {
             ended.await(graceMs, TimeUnit.MILLISECONDS);
-        } catch (InterruptedException hurry) {
+        } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }
     }
 
     /** Serves one stream until it ends, and returns its status. */
-    private Status converse(ManagedChannel channel) throws InterruptedException {
+    private Status serveStream(ManagedChannel channel) throws InterruptedException {
         WorkersGrpc.WorkersStub stub = WorkersGrpc.newStub(channel);
         if (token != null) {
             Metadata headers = new Metadata();
@@ -151,68 +154,68 @@ public final class RemoteWorker {
         FromWorker hello;
         synchronized (this) {
             isBroken = isDrained = isWelcome = false;
-            why = Status.UNAVAILABLE.withDescription("the stream ended");
+            streamStatus = Status.UNAVAILABLE.withDescription("the stream ended");
             beats.clear();
-            heardNanos = System.nanoTime();
-            beats.put(0L, heardNanos);
-            hello = said.hello(runs.keySet());
+            acknowledgedBeatNanos = System.nanoTime();
+            beats.put(0L, acknowledgedBeatNanos);
+            hello = outgoing.hello(runs.keySet());
         }
-        StreamObserver<FromWorker> stream = stub.work(new Ear());
+        StreamObserver<FromWorker> stream = stub.work(new NodeListener());
         stream.onNext(hello);
         long beat = 0;
         long beatNanos = System.nanoTime() + SECOND;
-        boolean hasSaidLeaving = false;
+        boolean hasSentLeaving = false;
         while (true) {
-            List<FromWorker> words;
+            List<FromWorker> messages;
             synchronized (this) {
-                long restMs = (beatNanos - System.nanoTime()) / 1_000_000;
+                long untilBeatMs = (beatNanos - System.nanoTime()) / 1_000_000;
                 while (!isBroken
-                        && !said.hasNews()
-                        && !isOver()
-                        && restMs > 0
-                        && (hasSaidLeaving || !isLeaving || !isWelcome)) {
-                    wait(restMs);
-                    restMs = (beatNanos - System.nanoTime()) / 1_000_000;
+                        && !outgoing.hasPending()
+                        && !isFinished()
+                        && untilBeatMs > 0
+                        && (hasSentLeaving || !isLeaving || !isWelcome)) {
+                    wait(untilBeatMs);
+                    untilBeatMs = (beatNanos - System.nanoTime()) / 1_000_000;
                 }
                 if (isBroken) {
-                    return why;
+                    return streamStatus;
                 }
-                if (isOver()) {
+                if (isFinished()) {
                     break;
                 }
-                words = said.take();
-                if (isLeaving && isWelcome && !hasSaidLeaving) {
-                    hasSaidLeaving = true;
-                    words.add(FromWorker.newBuilder().setLeaving(io.quorate.v1.Leaving.getDefaultInstance()).build());
+                messages = outgoing.take();
+                if (isLeaving && isWelcome && !hasSentLeaving) {
+                    hasSentLeaving = true;
+                    messages.add(FromWorker.newBuilder().setLeaving(Leaving.getDefaultInstance()).build());
                 }
-                if (restMs <= 0 || isDrained) {
+                if (untilBeatMs <= 0 || isDrained) {
                     beatNanos = System.nanoTime() + SECOND;
                     beats.put(++beat, System.nanoTime());
-                    words.add(FromWorker.newBuilder().setBeat(WorkerBeat.newBuilder().setNumber(beat)).build());
+                    messages.add(FromWorker.newBuilder().setBeat(WorkerBeat.newBuilder().setNumber(beat)).build());
                 }
             }
-            words.forEach(stream::onNext);
+            messages.forEach(stream::onNext);
         }
         stream.onCompleted();
         synchronized (this) {
             while (!isBroken) {
                 wait();
             }
-            return why;
+            return streamStatus;
         }
     }
 
     /** Returns whether the stream is drained, all tasks have ended, and all outcomes are acknowledged. */
-    private boolean isOver() {
-        return isDrained && runs.isEmpty() && said.isHeard();
+    private boolean isFinished() {
+        return isDrained && runs.isEmpty() && outgoing.isAllAcknowledged();
     }
 
     /** Receives the node's messages. */
-    private final class Ear implements StreamObserver<ToWorker> {
+    private final class NodeListener implements StreamObserver<ToWorker> {
         @Override
-        public void onNext(ToWorker word) {
+        public void onNext(ToWorker message) {
             synchronized (RemoteWorker.this) {
-                heed(word);
+                handle(message);
                 RemoteWorker.this.notifyAll();
             }
         }
@@ -230,37 +233,37 @@ public final class RemoteWorker {
         private void end(Status status) {
             synchronized (RemoteWorker.this) {
                 isBroken = true;
-                why = status;
+                streamStatus = status;
                 RemoteWorker.this.notifyAll();
             }
         }
     }
 
-    private void heed(ToWorker word) {
-        said.heard(word.getHeard());
-        switch (word.getWordCase()) {
+    private void handle(ToWorker message) {
+        outgoing.acknowledge(message.getHeard());
+        switch (message.getWordCase()) {
             case WELCOME -> {
                 isWelcome = true;
-                said.welcome();
-                if (!word.getWelcome().getIsResumed()) { // the node has reassigned this worker's tasks
+                outgoing.welcome();
+                if (!message.getWelcome().getIsResumed()) { // the node has reassigned this worker's tasks
                     for (Run run : runs.values()) {
                         run.isDropped = true;
                         run.stop(TaskEnd.Status.CANCELLED);
                     }
                     runs.clear();
                     queue.clear();
-                    said.begin(word.getWelcome().getSession());
+                    outgoing.startSession(message.getWelcome().getSession());
                 }
             }
             case RUN -> {
-                for (TaskRun task : word.getRun().getTasksList()) {
-                    Run run = new Run(task, heardNanos);
+                for (TaskRun task : message.getRun().getTasksList()) {
+                    Run run = new Run(task, acknowledgedBeatNanos);
                     runs.put(task.getNumber(), run);
                     queue.add(run);
                 }
             }
             case CANCEL -> {
-                for (long number : word.getCancel().getNumbersList()) {
+                for (long number : message.getCancel().getNumbersList()) {
                     Run run = runs.get(number);
                     if (run != null) {
                         run.stop(TaskEnd.Status.CANCELLED);
@@ -268,15 +271,15 @@ public final class RemoteWorker {
                     }
                 }
             }
-            case RECALL -> word.getRecall().getNumbersList().forEach(number -> giveBack(runs.get(number)));
+            case RECALL -> message.getRecall().getNumbersList().forEach(number -> giveBack(runs.get(number)));
             case BEAT -> {
                 // Count from when the heartbeat was sent, so that network delay cannot extend a lease or an expiry.
-                beats.keySet().removeIf(number -> number < word.getBeat().getNumber());
-                Long asked = beats.get(word.getBeat().getNumber());
-                if (asked != null) {
-                    heardNanos = asked;
-                    lease = word.getBeat().getLease();
-                    leaseEndNanos = asked + (long) (word.getBeat().getLeaseLeftS() * SECOND);
+                beats.keySet().removeIf(number -> number < message.getBeat().getNumber());
+                Long sentNanos = beats.get(message.getBeat().getNumber());
+                if (sentNanos != null) {
+                    acknowledgedBeatNanos = sentNanos;
+                    lease = message.getBeat().getLease();
+                    leaseEndNanos = sentNanos + (long) (message.getBeat().getLeaseLeftS() * SECOND);
                 }
             }
             case DRAIN -> isDrained = true;
@@ -286,10 +289,10 @@ public final class RemoteWorker {
 
     /** Returns a task to the node, unless it has started. */
     private void giveBack(Run run) {
-        if (run != null && !run.hasBegun()) {
+        if (run != null && !run.hasStarted()) {
             run.isDropped = true; // its entry in the queue will be skipped
             runs.remove(run.task.getNumber());
-            said.ended(TaskEnd.newBuilder().setNumber(run.task.getNumber()).setStatus(TaskEnd.Status.RETURNED));
+            outgoing.ended(TaskEnd.newBuilder().setNumber(run.task.getNumber()).setStatus(TaskEnd.Status.RETURNED));
         }
     }
 
@@ -304,7 +307,7 @@ public final class RemoteWorker {
                             .setNumber(run.task.getNumber())
                             .setStatus(TaskEnd.Status.FAILED)
                             .setError("this worker has no handler '" + run.task.getHandler() + "'")
-                    : run.carryOut(call);
+                    : run.execute(call);
             synchronized (this) {
                 if (!run.isDropped) {
                     if (run.stopped != null && end.getStatus() == TaskEnd.Status.FAILED) {
@@ -314,7 +317,7 @@ public final class RemoteWorker {
                         }
                     }
                     runs.remove(run.task.getNumber());
-                    said.ended(end);
+                    outgoing.ended(end);
                     notifyAll();
                 }
             }
@@ -350,7 +353,7 @@ public final class RemoteWorker {
             if (!Double.isNaN(total)) {
                 progress.setTotal(total);
             }
-            said.progress(progress.build());
+            outgoing.progress(progress.build());
             notifyAll();
         }
     }
@@ -359,18 +362,18 @@ public final class RemoteWorker {
     private void watch() {
         while (true) {
             try {
-                Thread.sleep(LOOK_MS);
+                Thread.sleep(CHECK_EVERY_MS);
             } catch (InterruptedException ignored) {
                 return;
             }
             synchronized (this) {
                 long now = System.nanoTime();
                 for (Run run : runs.values()) {
-                    if (run.hasBegun() && run.deadlineNanos != 0 && now - run.deadlineNanos > 0) {
+                    if (run.hasStarted() && run.deadlineNanos != 0 && now - run.deadlineNanos > 0) {
                         run.stop(TaskEnd.Status.TIMED_OUT);
                     }
                     long needed = run.task.getLease();
-                    if (run.hasBegun() && needed != 0 && !isHeld(needed)) {
+                    if (run.hasStarted() && needed != 0 && !isHeld(needed)) {
                         run.stop(TaskEnd.Status.LOST);
                         if (needed != lease || now - leaseEndNanos > 0) {
                             System.err.println("a task does not stop, and its lease is over: the JVM ends");

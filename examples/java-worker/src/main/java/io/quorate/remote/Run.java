@@ -11,7 +11,7 @@ import java.lang.management.ThreadMXBean;
 import java.util.Arrays;
 import java.util.List;
 
-/** One run of a task. Every method except {@link #carryOut} requires the worker's lock. */
+/** One run of a task. Every method except {@link #execute} requires the worker's lock. */
 final class Run {
     private static final ThreadMXBean CLOCKS = ManagementFactory.getThreadMXBean();
 
@@ -22,13 +22,13 @@ final class Run {
     TaskEnd.Status stopped; // the reason for a stop request, or null
     boolean isDropped; // its outcome must not be reported
 
-    /** Creates a run whose expiry is counted from {@code heardNanos}. */
-    Run(TaskRun task, long heardNanos) {
+    /** Creates a run whose expiry is counted from {@code acknowledgedBeatNanos}. */
+    Run(TaskRun task, long acknowledgedBeatNanos) {
         this.task = task;
-        this.expiresNanos = heardNanos + (long) (task.getExpiresInS() * 1e9);
+        this.expiresNanos = acknowledgedBeatNanos + (long) (task.getExpiresInS() * 1e9);
     }
 
-    boolean hasBegun() {
+    boolean hasStarted() {
         return seat != null;
     }
 
@@ -43,16 +43,16 @@ final class Run {
     }
 
     /** Runs the task on its slot's thread, and returns the outcome. */
-    TaskEnd.Builder carryOut(Call call) {
-        long began = System.nanoTime();
-        if (task.hasExpiresInS() && began - expiresNanos >= 0) {
+    TaskEnd.Builder execute(Call call) {
+        long started = System.nanoTime();
+        if (task.hasExpiresInS() && started - expiresNanos >= 0) {
             return TaskEnd.newBuilder()
                     .setNumber(task.getNumber())
                     .setStatus(TaskEnd.Status.EXPIRED)
-                    .setError("it had not begun when it expired, " + (began - expiresNanos) / 1e9 + " s ago");
+                    .setError("it had not begun when it expired, " + (started - expiresNanos) / 1e9 + " s ago");
         }
-        long beganCpu = CLOCKS.getCurrentThreadCpuTime();
-        byte[] told = seat.run(
+        long startedCpu = CLOCKS.getCurrentThreadCpuTime();
+        byte[] outcome = seat.run(
                 call,
                 task.getNumber(),
                 task.getArguments().toByteArray(),
@@ -63,20 +63,20 @@ final class Run {
                 task.getTrace());
         TaskEnd.Builder end = TaskEnd.newBuilder()
                 .setNumber(task.getNumber())
-                .setWallS((System.nanoTime() - began) / 1e9)
-                .setCpuS((CLOCKS.getCurrentThreadCpuTime() - beganCpu) / 1e9);
-        if (told != null) {
-            byte[] rest = Arrays.copyOfRange(told, 1, told.length);
-            switch (told[0]) {
-                case 0 -> succeed(end, rest);
+                .setWallS((System.nanoTime() - started) / 1e9)
+                .setCpuS((CLOCKS.getCurrentThreadCpuTime() - startedCpu) / 1e9);
+        if (outcome != null) {
+            byte[] data = Arrays.copyOfRange(outcome, 1, outcome.length);
+            switch (outcome[0]) { // the tag; see Seat.run
+                case 0 -> succeed(end, data);
                 case 1 -> {
-                    List<?> values = (List<?>) Payload.decode(rest);
+                    List<?> values = (List<?>) Payload.decode(data);
                     if (values.get(0) != null) {
                         succeed(end, (byte[]) values.get(0));
                     }
                     end.setOutput((String) values.get(1));
                 }
-                default -> fail(end, (List<?>) Payload.decode(rest));
+                default -> fail(end, (List<?>) Payload.decode(data));
             }
         }
         return end;
@@ -84,24 +84,24 @@ final class Run {
 
     private void succeed(TaskEnd.Builder end, byte[] result) {
         if (task.getIsQuestion()) {
-            List<?> said = (List<?>) Payload.decode(result);
-            end.setAnswer((String) said.get(0)).setWhy((String) said.get(1));
+            List<?> fields = (List<?>) Payload.decode(result);
+            end.setAnswer((String) fields.get(0)).setWhy((String) fields.get(1));
         } else {
             end.setResult(ByteString.copyFrom(result));
         }
     }
 
-    private static void fail(TaskEnd.Builder end, List<?> said) {
-        end.setStatus(TaskEnd.Status.FAILED).setError((String) said.get(0)).setTraceback((String) said.get(1));
-        for (Object name : (List<?>) said.get(2)) {
+    private static void fail(TaskEnd.Builder end, List<?> fields) {
+        end.setStatus(TaskEnd.Status.FAILED).setError((String) fields.get(0)).setTraceback((String) fields.get(1));
+        for (Object name : (List<?>) fields.get(2)) {
             end.addErrorClasses((String) name);
         }
-        if (said.get(3) != null) {
-            end.setRetryAfterS((Double) said.get(3));
+        if (fields.get(3) != null) {
+            end.setRetryAfterS((Double) fields.get(3));
         }
-        end.setIsFinal((Boolean) said.get(4));
-        if (said.get(5) != null) {
-            end.setOutput((String) said.get(5));
+        end.setIsFinal((Boolean) fields.get(4));
+        if (fields.get(5) != null) {
+            end.setOutput((String) fields.get(5));
         }
     }
 }

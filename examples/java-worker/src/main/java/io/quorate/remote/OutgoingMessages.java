@@ -18,35 +18,35 @@ import java.util.Map;
  *
  * <p>A broken stream may lose messages. So outcomes have serial numbers, and are kept until the node acknowledges them.
  */
-final class Said {
-    private static final int ENDS_MAX = 200;
-    private static final int ENDS_BYTES = 4 << 20;
+final class OutgoingMessages {
+    private static final int OUTCOMES_MAX = 200;
+    private static final int OUTCOME_BYTES_MAX = 4 << 20;
 
     private final String name;
     private final int slots;
     private final List<HandlerTerms> handlers;
-    private final ArrayDeque<TaskEnd> ends = new ArrayDeque<>();
-    private final ArrayDeque<TasksEnded> unheard = new ArrayDeque<>();
+    private final ArrayDeque<TaskEnd> outcomes = new ArrayDeque<>();
+    private final ArrayDeque<TasksEnded> unacknowledged = new ArrayDeque<>();
     private final Map<Long, TaskProgress> progress = new LinkedHashMap<>();
-    private final List<FromWorker> again = new ArrayList<>();
+    private final List<FromWorker> toResend = new ArrayList<>();
     private String session = "";
     private long serial;
     private boolean isWelcome;
 
-    Said(String name, int slots, List<HandlerTerms> handlers) {
+    OutgoingMessages(String name, int slots, List<HandlerTerms> handlers) {
         this.name = name;
         this.slots = slots;
         this.handlers = handlers;
     }
 
     /** Starts a new session, and discards the messages of the previous one. */
-    void begin(String session) {
+    void startSession(String session) {
         this.session = session;
         serial = 0;
-        ends.clear();
-        unheard.clear();
+        outcomes.clear();
+        unacknowledged.clear();
         progress.clear();
-        again.clear();
+        toResend.clear();
     }
 
     /** Returns the first message of a stream. {@code running} has the numbers of the unfinished tasks. */
@@ -58,64 +58,64 @@ final class Said {
                 .addAllHandlers(handlers)
                 .setSession(session)
                 .addAllNumbers(running);
-        ends.forEach(end -> hello.addNumbers(end.getNumber()));
-        unheard.forEach(message -> message.getTasksList().forEach(end -> hello.addNumbers(end.getNumber())));
+        outcomes.forEach(end -> hello.addNumbers(end.getNumber()));
+        unacknowledged.forEach(message -> message.getTasksList().forEach(end -> hello.addNumbers(end.getNumber())));
         isWelcome = false;
-        again.clear();
+        toResend.clear();
         return FromWorker.newBuilder().setHello(hello).build();
     }
 
     /** Records the node's welcome. Messages may be sent from now on, starting with the unacknowledged ones. */
     void welcome() {
         isWelcome = true;
-        unheard.forEach(message -> again.add(FromWorker.newBuilder().setEnded(message).build()));
+        unacknowledged.forEach(message -> toResend.add(FromWorker.newBuilder().setEnded(message).build()));
     }
 
     void ended(TaskEnd.Builder end) {
         progress.remove(end.getNumber());
-        ends.add(end.build());
+        outcomes.add(end.build());
     }
 
-    void progress(TaskProgress news) {
-        progress.put(news.getNumber(), news);
+    void progress(TaskProgress report) {
+        progress.put(report.getNumber(), report);
     }
 
-    void heard(long serial) {
-        while (!unheard.isEmpty() && unheard.peek().getSerial() <= serial) {
-            unheard.remove();
+    void acknowledge(long serial) {
+        while (!unacknowledged.isEmpty() && unacknowledged.peek().getSerial() <= serial) {
+            unacknowledged.remove();
         }
     }
 
     /** Returns whether the node has acknowledged every outcome. */
-    boolean isHeard() {
-        return ends.isEmpty() && unheard.isEmpty();
+    boolean isAllAcknowledged() {
+        return outcomes.isEmpty() && unacknowledged.isEmpty();
     }
 
     /** Returns whether {@link #take} would return any messages. */
-    boolean hasNews() {
-        return isWelcome && !(again.isEmpty() && ends.isEmpty() && progress.isEmpty());
+    boolean hasPending() {
+        return isWelcome && !(toResend.isEmpty() && outcomes.isEmpty() && progress.isEmpty());
     }
 
     /** Returns the messages to send now. */
     List<FromWorker> take() {
-        List<FromWorker> words = new ArrayList<>();
+        List<FromWorker> messages = new ArrayList<>();
         if (!isWelcome) {
-            return words;
+            return messages;
         }
-        words.addAll(again);
-        again.clear();
-        while (!ends.isEmpty()) {
+        messages.addAll(toResend);
+        toResend.clear();
+        while (!outcomes.isEmpty()) {
             TasksEnded.Builder message = TasksEnded.newBuilder().setSerial(++serial);
             int bytes = 0;
-            while (!ends.isEmpty() && message.getTasksCount() < ENDS_MAX && bytes < ENDS_BYTES) {
-                bytes += ends.peek().getResult().size();
-                message.addTasks(ends.remove());
+            while (!outcomes.isEmpty() && message.getTasksCount() < OUTCOMES_MAX && bytes < OUTCOME_BYTES_MAX) {
+                bytes += outcomes.peek().getResult().size();
+                message.addTasks(outcomes.remove());
             }
-            unheard.add(message.build());
-            words.add(FromWorker.newBuilder().setEnded(unheard.peekLast()).build());
+            unacknowledged.add(message.build());
+            messages.add(FromWorker.newBuilder().setEnded(unacknowledged.peekLast()).build());
         }
-        progress.values().forEach(news -> words.add(FromWorker.newBuilder().setProgress(news).build()));
+        progress.values().forEach(report -> messages.add(FromWorker.newBuilder().setProgress(report).build()));
         progress.clear();
-        return words;
+        return messages;
     }
 }
