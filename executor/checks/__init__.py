@@ -38,12 +38,12 @@ __all__ = [
     "sql",
 ]
 
-_LATE = {"email": "EmailCheck", "http": "HttpCheck"}
+_LAZY_CLASSES = {"email": "EmailCheck", "http": "HttpCheck"}
 
 
 def __getattr__(name: str) -> Any:
     """Import `email` or `http` on first use (PEP 562)."""
-    if name not in _LATE:
+    if name not in _LAZY_CLASSES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(f"quorate.executor.checks.{name}_check"), _LATE[name])
+    found = globals()[name] = getattr(import_module(f"quorate.executor.checks.{name}_check"), _LAZY_CLASSES[name])
     return found

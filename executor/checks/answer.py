@@ -53,20 +53,20 @@ class Check(Protocol):
         ...
 
 
-def read_answer(said: object) -> CheckResult:
+def read_answer(returned: object) -> CheckResult:
     """Convert a check's return value to a `CheckResult`. An unsupported value counts as unknown."""
-    match said:
+    match returned:
         case CheckResult(Answer(), str()):
-            return said
+            return returned
         case Answer():
-            return CheckResult(said)
+            return CheckResult(returned)
         case True:
             return CheckResult(Answer.DONE)
         case False:
             return CheckResult(Answer.NOT_DONE)
         case None:
             return CheckResult(Answer.UNKNOWN, "the check could not tell")
-    kind = type(said).__name__
+    kind = type(returned).__name__
     return CheckResult(Answer.UNKNOWN, f"the check returned a {kind}; it should return True, False or None")
 
 

@@ -35,12 +35,12 @@ def ask(
         The answer, with credentials removed from its reason. It is `Answer.UNKNOWN` if the check raises an exception.
     """
     try:
-        said = check(context, *args, **(kwargs or {}))
-        if inspect.isawaitable(said):
-            said = asyncio.run(_awaited(said))
+        returned = check(context, *args, **(kwargs or {}))
+        if inspect.isawaitable(returned):
+            returned = asyncio.run(_awaited(returned))
     except Exception as error:
         return unknown("the check failed", error)
-    return _clean(read_answer(said))
+    return _redacted(read_answer(returned))
 
 
 async def ask_async(
@@ -69,21 +69,21 @@ async def ask_async(
     deadline = asyncio.timeout(timeout_s)
     try:
         async with deadline:
-            said: CheckReturn | Awaitable[CheckReturn]
+            returned: CheckReturn | Awaitable[CheckReturn]
             if await _is_coroutine(check):
-                said = check(context, *args, **(kwargs or {}))
+                returned = check(context, *args, **(kwargs or {}))
             else:
-                said = await asyncio.to_thread(check, context, *args, **(kwargs or {}))
-            if inspect.isawaitable(said):
-                said = await said
+                returned = await asyncio.to_thread(check, context, *args, **(kwargs or {}))
+            if inspect.isawaitable(returned):
+                returned = await returned
     except Exception as error:
         if deadline.expired():
             return CheckResult(Answer.UNKNOWN, f"the check did not answer within {timeout_s} s")
         return unknown("the check failed", error)
-    return _clean(read_answer(said))
+    return _redacted(read_answer(returned))
 
 
-def _clean(result: CheckResult) -> CheckResult:
+def _redacted(result: CheckResult) -> CheckResult:
     return CheckResult(result.answer, without_secrets(result.why))
 
 
@@ -95,5 +95,5 @@ async def _is_coroutine(check: Check) -> bool:
     return inspect.iscoroutinefunction(function)
 
 
-async def _awaited(said: Awaitable[CheckReturn]) -> CheckReturn:
-    return await said
+async def _awaited(returned: Awaitable[CheckReturn]) -> CheckReturn:
+    return await returned

@@ -34,11 +34,11 @@ class AsyncSqlCheck:
 
     def __init__(self, connect: Callable[[], Any], *, table: str = TABLE, scope: str = "") -> None:
         self._connect = connect
-        self._text = SqlText(table, scope)
+        self._sql = SqlText(table, scope)
         self._is_prepared = False
 
     def __repr__(self) -> str:
-        return f"checks.async_sql(table={self._text.table!r}, scope={self._text.scope!r})"
+        return f"checks.async_sql(table={self._sql.table!r}, scope={self._sql.scope!r})"
 
     @asynccontextmanager
     async def transaction(self, context: Context) -> AsyncIterator[Any]:
@@ -57,7 +57,7 @@ class AsyncSqlCheck:
             AlreadyMarked: Another attempt has already committed. Let the exception propagate.
             HandlerError: The connection is an aiosqlite connection in autocommit mode.
         """
-        async with self._opened() as connection:
+        async with self._connection() as connection:
             begin = getattr(connection, "transaction", None)
             if begin is not None:  # psycopg and asyncpg
                 async with begin():
@@ -87,28 +87,28 @@ class AsyncSqlCheck:
         """
         require_transaction(connection)
         if is_sqlite(connection):
-            await connection.execute(self._text.create)
+            await connection.execute(self._sql.create)
         elif not self._is_prepared:
             await self.prepare()
         try:
-            await connection.execute(self._text.insert(context))
+            await connection.execute(self._sql.insert(context))
         except Exception as error:
             if is_duplicate(error):
-                raise AlreadyMarked(self._text.twice(context)) from error
+                raise AlreadyMarked(self._sql.duplicate_message(context)) from error
             raise
 
     async def prepare(self) -> None:
         """Create the table if it is missing. This happens automatically on first use. Driver errors propagate."""
-        async with self._opened() as connection:
+        async with self._connection() as connection:
             await self._prepare(connection)
 
     async def _prepare(self, connection: Any) -> None:
         try:
-            await connection.execute(self._text.create)
+            await connection.execute(self._sql.create)
             await _commit(connection)
         except Exception:  # another process may have just created it, or we may lack the privilege
             await _rollback(connection)
-            await _first_row(connection, self._text.find(0))
+            await _first_row(connection, self._sql.select(0))
             await _rollback(connection)
         self._is_prepared = True
 
@@ -124,15 +124,15 @@ class AsyncSqlCheck:
             Done if the row exists, not done if it does not, and unknown after any database error.
         """
         try:
-            async with self._opened() as connection:
+            async with self._connection() as connection:
                 await self._prepare(connection)
-                row = await _first_row(connection, self._text.find(context.key))
+                row = await _first_row(connection, self._sql.select(context.key))
         except Exception as error:
-            return unknown(f"the table {self._text.table} could not be queried", error)
-        return read_row(row, self._text)
+            return unknown(f"the table {self._sql.table} could not be queried", error)
+        return read_row(row, self._sql)
 
     @asynccontextmanager
-    async def _opened(self) -> AsyncIterator[Any]:
+    async def _connection(self) -> AsyncIterator[Any]:
         connection = await self._connect()
         try:
             yield connection

@@ -14,13 +14,13 @@ from types import TracebackType
 
 
 class Deadline:
-    """A context manager that shuts down the connections passed to `watch` after `timeout_s`, and sets `is_over`."""
+    """A context manager that shuts down the connections passed to `watch` after `timeout_s`, and sets `is_expired`."""
 
     def __init__(self, timeout_s: float) -> None:
-        self.is_over = False
+        self.is_expired = False
         self._lock = threading.Lock()
-        self._watched: list[socket.socket] = []
-        self._timer = threading.Timer(timeout_s, self._cut)
+        self._sockets: list[socket.socket] = []
+        self._timer = threading.Timer(timeout_s, self._expire)
         self._timer.name = "check-deadline"
         self._timer.daemon = True
 
@@ -33,23 +33,23 @@ class Deadline:
     ) -> None:
         self._timer.cancel()
         with self._lock:
-            for each in self._watched:
+            for each in self._sockets:
                 each.close()
-            self._watched.clear()
+            self._sockets.clear()
 
     def watch(self, connection: socket.socket) -> None:
         """Watch a duplicate of the socket, because wrapping it in TLS detaches the original object."""
         with self._lock:
-            self._watched.append(socket.socket(fileno=os.dup(connection.fileno())))
-            if self.is_over:
-                self._shut()
+            self._sockets.append(socket.socket(fileno=os.dup(connection.fileno())))
+            if self.is_expired:
+                self._shut_down_sockets()
 
-    def _cut(self) -> None:
+    def _expire(self) -> None:
         with self._lock:
-            self.is_over = True
-            self._shut()
+            self.is_expired = True
+            self._shut_down_sockets()
 
-    def _shut(self) -> None:
-        for each in self._watched:
+    def _shut_down_sockets(self) -> None:
+        for each in self._sockets:
             with suppress(OSError):  # the peer may already have closed it
                 each.shutdown(socket.SHUT_RDWR)

@@ -86,8 +86,8 @@ class EmailCheck:
         try:
             self._security = Security(security)
         except ValueError:
-            ways = ", ".join(each.value for each in Security)
-            raise HandlerError(f"{self!r}: unknown security {security!r}; use one of {ways}") from None
+            choices = ", ".join(each.value for each in Security)
+            raise HandlerError(f"{self!r}: unknown security {security!r}; use one of {choices}") from None
         if not _DOMAIN.match(domain):
             raise HandlerError(
                 f"{self!r}: {domain!r} is not a valid domain; use a domain that you own, such as 'example.com'"
@@ -147,39 +147,39 @@ class EmailCheck:
             Done if the message is in the mailbox, not done if it is not, and unknown after a server error or a timeout.
         """
         password = self._password() if callable(self._password) else self._password
-        wanted = self.message_id(context)
+        expected_id = self.message_id(context)
         where = f"mailbox {self._mailbox!r} at {self._host}"
         with Deadline(self._timeout_s) as deadline:
             try:
-                is_there = self._look(wanted, password, deadline)
+                is_found = self._search(expected_id, password, deadline)
             except (OSError, imaplib.IMAP4.error, ValueError) as error:
-                if deadline.is_over or isinstance(error, TimeoutError):
+                if deadline.is_expired or isinstance(error, TimeoutError):
                     return CheckResult(Answer.UNKNOWN, f"{where} did not answer within {self._timeout_s:g} s")
                 return unknown(f"{where} could not be searched", error, [password])
-            if deadline.is_over:
+            if deadline.is_expired:
                 return CheckResult(Answer.UNKNOWN, f"{where} did not answer within {self._timeout_s:g} s")
-        if is_there:
-            return CheckResult(Answer.DONE, f"{wanted} is in {where}")
-        return CheckResult(Answer.NOT_DONE, f"{wanted} is not in {where}")
+        if is_found:
+            return CheckResult(Answer.DONE, f"{expected_id} is in {where}")
+        return CheckResult(Answer.NOT_DONE, f"{expected_id} is not in {where}")
 
-    def _look(self, wanted: str, password: str, deadline: Deadline) -> bool:
+    def _search(self, expected_id: str, password: str, deadline: Deadline) -> bool:
         imap: imaplib.IMAP4
         if self._security is Security.TLS:
             tls = self._tls or ssl.create_default_context()
-            imap = _WatchedTls(self._host, self._port, tls, self._timeout_s, deadline)
+            imap = _DeadlineImapTls(self._host, self._port, tls, self._timeout_s, deadline)
         else:
-            imap = _Watched(self._host, self._port, self._timeout_s, deadline)
+            imap = _DeadlineImap(self._host, self._port, self._timeout_s, deadline)
         try:
             imap.login(self._user, password)
-            _require(imap.select(_quoted(self._mailbox), readonly=True))
-            found = _require(imap.uid("SEARCH", "HEADER", "Message-ID", _quoted(wanted)))
+            _ok_data(imap.select(_quoted(self._mailbox), readonly=True))
+            found = _ok_data(imap.uid("SEARCH", "HEADER", "Message-ID", _quoted(expected_id)))
             uids = (found[0] or b"").decode().split()
             # The server may match substrings, so compare each result's Message-ID exactly.
-            if any(_message_id(imap, uid) == wanted for uid in uids[:HITS_MAX]):
+            if any(_message_id(imap, uid) == expected_id for uid in uids[:HITS_MAX]):
                 return True
             if len(uids) > HITS_MAX:
                 raise imaplib.IMAP4.error(
-                    f"the search for {wanted} found {len(uids)} messages, and none of the first {HITS_MAX} has that Message-ID"
+                    f"the search for {expected_id} found {len(uids)} messages, and none of the first {HITS_MAX} has that Message-ID"
                 )
             return False
         finally:
@@ -188,13 +188,13 @@ class EmailCheck:
 
 
 def _message_id(imap: imaplib.IMAP4, uid: str) -> str:
-    for part in _require(imap.uid("FETCH", uid, "(BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")):
+    for part in _ok_data(imap.uid("FETCH", uid, "(BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")):
         if isinstance(part, tuple):
             return str(BytesHeaderParser().parsebytes(part[1])["Message-ID"] or "").strip()
     return ""
 
 
-def _require(answer: tuple[str, list[bytes | None]]) -> list[bytes | None]:
+def _ok_data(answer: tuple[str, list[bytes | None]]) -> list[bytes | None]:
     """Return the data of an OK response, or raise `IMAP4.error`. imaplib itself raises only for BAD."""
     status, data = answer
     if status != "OK":
@@ -206,7 +206,7 @@ def _quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-class _Watched(imaplib.IMAP4):
+class _DeadlineImap(imaplib.IMAP4):
     """An IMAP connection that the deadline can shut down, even while it waits for the greeting."""
 
     def __init__(self, host: str, port: int, timeout_s: float, deadline: Deadline) -> None:
@@ -218,7 +218,7 @@ class _Watched(imaplib.IMAP4):
         self._deadline.watch(self.sock)
 
 
-class _WatchedTls(imaplib.IMAP4_SSL):
+class _DeadlineImapTls(imaplib.IMAP4_SSL):
     def __init__(self, host: str, port: int, tls: ssl.SSLContext, timeout_s: float, deadline: Deadline) -> None:
         self._deadline = deadline
         super().__init__(host, port, ssl_context=tls, timeout=timeout_s)

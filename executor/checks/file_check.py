@@ -24,7 +24,7 @@ from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, HandlerError
 from quorate.executor.task import Answer, CheckResult
 
-ATTEMPTS_TIDIED_MAX = 100
+ATTEMPTS_CLEANED_MAX = 100
 
 
 class FileCheck:
@@ -113,18 +113,18 @@ class FileCheck:
         final = self.path(context)
         if final.exists():
             raise AlreadyMarked(f"{final} already exists")
-        part = _part(final, context.attempt)
+        temporary = _temporary_path(final, context.attempt)
         try:
             # Attempt numbers are unique, so no other attempt writes to this file.
-            with part.open("wb") as file:
+            with temporary.open("wb") as file:
                 yield file
                 file.flush()
                 os.fsync(file.fileno())
-            _link(part, final)
+            _link(temporary, final)
         finally:
-            part.unlink(missing_ok=True)
-        for attempt in range(max(1, context.attempt - ATTEMPTS_TIDIED_MAX), context.attempt):
-            _part(final, attempt).unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
+        for attempt in range(max(1, context.attempt - ATTEMPTS_CLEANED_MAX), context.attempt):
+            _temporary_path(final, attempt).unlink(missing_ok=True)
 
     @contextmanager
     def once(self, context: Context) -> Iterator[None]:
@@ -145,17 +145,17 @@ class FileCheck:
             OSError: The marker file cannot be written.
         """
         final = self.path(context)
-        begun = _begun(final)
-        self._put(context, begun)
+        marker = _marker_path(final)
+        self._create_exclusively(context, marker)
         if final.exists():
-            begun.unlink(missing_ok=True)
+            marker.unlink(missing_ok=True)
             raise AlreadyMarked(f"{final} already exists")
         yield
         try:
-            begun.rename(final)
+            marker.rename(final)
             _sync_folder(final)
         except FileNotFoundError:  # the marker was withdrawn or deleted, but the effect did happen
-            self._put(context, final)
+            self._create_exclusively(context, final)
 
     def withdraw(self, context: Context) -> None:
         """Remove the marker that this attempt created with `once`, so that another attempt can enter the block.
@@ -168,10 +168,10 @@ class FileCheck:
         Raises:
             OSError: The marker file cannot be read or removed.
         """
-        begun = _begun(self.path(context))
-        if begun.exists() and begun.read_text() == _text(context):
-            begun.unlink()
-            _sync_folder(begun)
+        marker = _marker_path(self.path(context))
+        if marker.exists() and marker.read_text() == _marker_text(context):
+            marker.unlink()
+            _sync_folder(marker)
 
     def __call__(self, context: Context, /, *args: object, **kwargs: object) -> CheckResult:
         """Look for the task's file.
@@ -186,54 +186,54 @@ class FileCheck:
             unreadable. Otherwise not done.
         """
         final = self.path(context)
-        begun = _begun(final)
+        marker = _marker_path(final)
         try:
             os.stat(final.parent)
             # Look for the marker first. In the other order, a rename between the two lookups would hide both.
-            is_begun = _exists(begun)
+            has_marker = _exists(marker)
             is_done = _exists(final)
         except OSError as error:
             return unknown(f"the directory {final.parent} cannot be read (check that it exists and is mounted)", error)
         if is_done:
             return CheckResult(Answer.DONE, f"{final} exists")
-        if is_begun:
+        if has_marker:
             return CheckResult(
                 Answer.UNKNOWN,
-                f"an attempt started but did not finish; if its effect did not happen, delete {begun} and retry the task",
+                f"an attempt started but did not finish; if its effect did not happen, delete {marker} and retry the task",
             )
         return CheckResult(Answer.NOT_DONE, f"{final} does not exist")
 
-    def _put(self, context: Context, target: Path) -> None:
+    def _create_exclusively(self, context: Context, target: Path) -> None:
         """Create `target` with this attempt's number in it, or raise `AlreadyMarked` if it exists."""
-        part = _part(target, context.attempt)
+        temporary = _temporary_path(target, context.attempt)
         try:
-            with part.open("w") as file:
-                file.write(_text(context))
+            with temporary.open("w") as file:
+                file.write(_marker_text(context))
                 file.flush()
                 os.fsync(file.fileno())
-            _link(part, target)
+            _link(temporary, target)
         finally:
-            part.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
 
 
-def _text(context: Context) -> str:
+def _marker_text(context: Context) -> str:
     return f"attempt {context.attempt}\n"
 
 
-def _begun(final: Path) -> Path:
+def _marker_path(final: Path) -> Path:
     return final.with_name(final.name + ".begun")
 
 
-def _part(final: Path, attempt: int) -> Path:
+def _temporary_path(final: Path, attempt: int) -> Path:
     return final.with_name(f".{final.name}.{attempt:d}.part")
 
 
-def _link(part: Path, final: Path) -> None:
-    """Link `part` to `final` durably, or raise `AlreadyMarked` if another attempt created `final`."""
+def _link(temporary: Path, final: Path) -> None:
+    """Link `temporary` to `final` durably, or raise `AlreadyMarked` if another attempt created `final`."""
     try:
-        os.link(part, final)
+        os.link(temporary, final)
     except FileExistsError:
-        if not _is_same(part, final):  # on NFS, a retransmitted link can fail although it succeeded
+        if not _is_same(temporary, final):  # on NFS, a retransmitted link can fail although it succeeded
             raise AlreadyMarked(f"{final} already exists: another attempt of this task created it first") from None
     except FileNotFoundError:
         if final.exists():  # a later attempt has deleted our temporary file
@@ -242,9 +242,9 @@ def _link(part: Path, final: Path) -> None:
     _sync_folder(final)
 
 
-def _is_same(part: Path, final: Path) -> bool:
+def _is_same(temporary: Path, final: Path) -> bool:
     try:
-        return part.samefile(final)
+        return temporary.samefile(final)
     except FileNotFoundError:  # the marker has just been renamed to its final name
         return False
 

@@ -20,7 +20,7 @@ from quorate.executor.task import Answer, CheckResult
 HEADER = "Idempotency-Key"
 TIMEOUT_S = 10.0
 BODY_BYTES_MAX = 1_000_000  # far more than any status response needs
-_PLACE = "{idempotency_key}"
+_PLACEHOLDER = "{idempotency_key}"
 
 
 class HttpCheck:
@@ -67,12 +67,14 @@ class HttpCheck:
         tls: ssl.SSLContext | None = None,
     ) -> None:
         parts = urlsplit(status_url)
-        self._shown = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
-        if parts.scheme not in ("http", "https") or not parts.hostname or _PLACE not in status_url:
-            raise HandlerError(f"checks.http({self._shown!r}): expected an http or https URL that contains {_PLACE}")
+        self._display_url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
+        if parts.scheme not in ("http", "https") or not parts.hostname or _PLACEHOLDER not in status_url:
+            raise HandlerError(
+                f"checks.http({self._display_url!r}): expected an http or https URL that contains {_PLACEHOLDER}"
+            )
         if "@" in parts.netloc:
             raise HandlerError(
-                f"checks.http({self._shown!r}): the URL must not contain credentials; pass them in headers="
+                f"checks.http({self._display_url!r}): the URL must not contain credentials; pass them in headers="
             )
         if set(done) & set(not_done):
             raise HandlerError(
@@ -93,7 +95,7 @@ class HttpCheck:
         self._tls = tls
 
     def __repr__(self) -> str:
-        return f"checks.http({self._shown!r})"
+        return f"checks.http({self._display_url!r})"
 
     def idempotency_key(self, context: Context) -> str:
         """Return the task's idempotency key, which is the same in every attempt.
@@ -128,43 +130,46 @@ class HttpCheck:
         Returns:
             The answer according to `read` or the status code, or unknown after a connection error or a timeout.
         """
-        given = self._headers() if callable(self._headers) else self._headers or {}
-        secrets = [*given.values(), *(word for value in given.values() for word in value.split()[1:])]
-        url = self._url.replace(_PLACE, self.idempotency_key(context))
-        request = urllib.request.Request(url, headers=dict(given))
+        status_headers = self._headers() if callable(self._headers) else self._headers or {}
+        secrets = [
+            *status_headers.values(),
+            *(token for value in status_headers.values() for token in value.split()[1:]),
+        ]
+        url = self._url.replace(_PLACEHOLDER, self.idempotency_key(context))
+        request = urllib.request.Request(url, headers=dict(status_headers))
         with Deadline(self._timeout_s) as deadline:
             try:
                 with self._opener(deadline).open(request, timeout=self._timeout_s) as response:
                     status = int(response.status)
                     body = _body(response) if self._read is not None else b""
             except (OSError, http.client.HTTPException, ValueError) as error:
-                if deadline.is_over or isinstance(error, TimeoutError):
-                    return self._late()
-                return unknown(f"{self._shown} did not answer", error, secrets)
-            if deadline.is_over:  # the response may be truncated
-                return self._late()
-        return self._judge(status, body)
+                if deadline.is_expired or isinstance(error, TimeoutError):
+                    return self._timed_out()
+                return unknown(f"{self._display_url} did not answer", error, secrets)
+            if deadline.is_expired:  # the response may be truncated
+                return self._timed_out()
+        return self._interpret(status, body)
 
-    def _judge(self, status: int, body: bytes) -> CheckResult:
+    def _interpret(self, status: int, body: bytes) -> CheckResult:
         if self._read is not None:
             if len(body) > BODY_BYTES_MAX:
                 return CheckResult(
-                    Answer.UNKNOWN, f"the response from {self._shown} has more than {BODY_BYTES_MAX} bytes"
+                    Answer.UNKNOWN, f"the response from {self._display_url} has more than {BODY_BYTES_MAX} bytes"
                 )
             try:
                 answer, why = read_answer(self._read(status, body))
             except Exception as error:  # `read` is user code
-                return unknown(f"read() failed on status {status} of {self._shown}", error)
-            return CheckResult(answer, without_secrets(why or f"{self._shown} answered {status}"))
+                return unknown(f"read() failed on status {status} of {self._display_url}", error)
+            return CheckResult(answer, without_secrets(why or f"{self._display_url} answered {status}"))
         answer = Answer.UNKNOWN
         if status in self._done:
             answer = Answer.DONE
         elif status in self._not_done:
             answer = Answer.NOT_DONE
-        return CheckResult(answer, f"{self._shown} answered {status}")
+        return CheckResult(answer, f"{self._display_url} answered {status}")
 
-    def _late(self) -> CheckResult:
-        return CheckResult(Answer.UNKNOWN, f"{self._shown} did not answer within {self._timeout_s:g} s")
+    def _timed_out(self) -> CheckResult:
+        return CheckResult(Answer.UNKNOWN, f"{self._display_url} did not answer within {self._timeout_s:g} s")
 
     def _opener(self, deadline: Deadline) -> urllib.request.OpenerDirector:
         """Build an opener for HTTP, HTTPS and proxies that does not raise for error statuses.
@@ -174,7 +179,7 @@ class HttpCheck:
         opener = urllib.request.OpenerDirector()
         for handler in (urllib.request.ProxyHandler(), urllib.request.UnknownHandler()):
             opener.add_handler(handler)
-        opener.add_handler(_Web(deadline, self._tls))
+        opener.add_handler(_DeadlineHandler(deadline, self._tls))
         return opener
 
 
@@ -189,7 +194,7 @@ def _body(response: http.client.HTTPResponse) -> bytes:
     return body
 
 
-class _Web(urllib.request.HTTPHandler):
+class _DeadlineHandler(urllib.request.HTTPHandler):
     """Opens HTTP and HTTPS connections that the deadline can shut down."""
 
     def __init__(self, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
@@ -206,14 +211,14 @@ class _Web(urllib.request.HTTPHandler):
     https_request = urllib.request.HTTPHandler.http_request
 
     def _plain(self, host: str, **options: Any) -> http.client.HTTPConnection:
-        return _watched(http.client.HTTPConnection(host, **options), self._deadline)
+        return _with_deadline(http.client.HTTPConnection(host, **options), self._deadline)
 
     def _secure(self, host: str, **options: Any) -> http.client.HTTPConnection:
         tls = self._tls or ssl.create_default_context()
-        return _watched(http.client.HTTPSConnection(host, context=tls, **options), self._deadline)
+        return _with_deadline(http.client.HTTPSConnection(host, context=tls, **options), self._deadline)
 
 
-def _watched(connection: http.client.HTTPConnection, deadline: Deadline) -> http.client.HTTPConnection:
+def _with_deadline(connection: http.client.HTTPConnection, deadline: Deadline) -> http.client.HTTPConnection:
     connect = connection.connect
 
     def connect_watched() -> None:

@@ -45,11 +45,11 @@ class SqlCheck:
 
     def __init__(self, connect: Callable[[], Any], *, table: str = TABLE, scope: str = "") -> None:
         self._connect = connect
-        self._text = SqlText(table, scope)
+        self._sql = SqlText(table, scope)
         self._is_prepared = False
 
     def __repr__(self) -> str:
-        return f"checks.sql(table={self._text.table!r}, scope={self._text.scope!r})"
+        return f"checks.sql(table={self._sql.table!r}, scope={self._sql.scope!r})"
 
     @contextmanager
     def transaction(self, context: Context) -> Iterator[Any]:
@@ -97,14 +97,14 @@ class SqlCheck:
         if is_sqlite(connection):
             # SQLite allows one writer, so a second connection would wait for this transaction. Create the table in this
             # transaction instead, and do so every time, because a rollback undoes it.
-            _execute(connection, self._text.create)
+            _execute(connection, self._sql.create)
         elif not self._is_prepared:
             self.prepare()
         try:
-            _execute(connection, self._text.insert(context))
+            _execute(connection, self._sql.insert(context))
         except Exception as error:
             if is_duplicate(error):
-                raise AlreadyMarked(self._text.twice(context)) from error
+                raise AlreadyMarked(self._sql.duplicate_message(context)) from error
             raise
 
     def prepare(self) -> None:
@@ -118,11 +118,11 @@ class SqlCheck:
 
     def _prepare(self, connection: Any) -> None:
         try:
-            _execute(connection, self._text.create)
+            _execute(connection, self._sql.create)
             connection.commit()
         except Exception:  # another process may have just created it, or we may lack the privilege
             connection.rollback()
-            _execute(connection, self._text.find(0))
+            _execute(connection, self._sql.select(0))
             connection.rollback()
         self._is_prepared = True
 
@@ -140,14 +140,14 @@ class SqlCheck:
         try:  # each driver has its own exception classes
             with closing(self._connect()) as connection:
                 self._prepare(connection)
-                row = _execute(connection, self._text.find(context.key)).fetchone()
+                row = _execute(connection, self._sql.select(context.key)).fetchone()
         except Exception as error:
-            return unknown(f"the table {self._text.table} could not be queried", error)
-        return read_row(row, self._text)
+            return unknown(f"the table {self._sql.table} could not be queried", error)
+        return read_row(row, self._sql)
 
 
 def read_row(row: Any, text: SqlText) -> CheckResult:
-    """Convert the result of the `SqlText.find` query to an answer."""
+    """Convert the result of the `SqlText.select` query to an answer."""
     if row is None:
         return CheckResult(Answer.NOT_DONE, f"no row in {text.table}")
     return CheckResult(Answer.DONE, f"written to {text.table} by attempt {row[0]}")

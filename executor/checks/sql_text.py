@@ -39,10 +39,10 @@ class SqlText:
             f"VALUES ('{self.scope}', {context.key:d}, {context.attempt:d})"
         )
 
-    def find(self, key: int) -> str:
+    def select(self, key: int) -> str:
         return f"SELECT attempt FROM {self.table} WHERE scope = '{self.scope}' AND task_key = {key:d}"
 
-    def twice(self, context: Context) -> str:
+    def duplicate_message(self, context: Context) -> str:
         """Return the message for `AlreadyMarked`."""
         return f"key {context.key} is already in {self.table}: another attempt of this task committed first"
 
@@ -69,12 +69,14 @@ def require_transaction(connection: Any) -> None:
 
 def commits_itself(connection: Any) -> bool:
     """Return whether no transaction is open and the next statement would not start one."""
-    asyncpg_says = getattr(connection, "is_in_transaction", None)
-    if callable(asyncpg_says):
-        return not asyncpg_says()
+    is_in_transaction = getattr(connection, "is_in_transaction", None)
+    if callable(is_in_transaction):
+        return not is_in_transaction()
     if is_sqlite(connection):
-        commits = getattr(connection, "isolation_level", "") is None or getattr(connection, "autocommit", None) is True
-        return commits and not getattr(connection, "in_transaction", False)
+        is_autocommit = (
+            getattr(connection, "isolation_level", "") is None or getattr(connection, "autocommit", None) is True
+        )
+        return is_autocommit and not getattr(connection, "in_transaction", False)
     if getattr(connection, "autocommit", False) is not True:
         return False
     status = getattr(getattr(connection, "info", None), "transaction_status", 0)

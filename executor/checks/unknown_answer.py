@@ -13,9 +13,9 @@ from quorate.executor.task import Answer, CheckResult
 
 WHY_CHARS_MAX = 300
 _READ_CHARS_MAX = 4_000  # bounds the text that the patterns below are run on
-_HIDDEN = "***"
+_MASK = "***"
 _USER_INFO = re.compile(r"(?<=://)[^/\s]+(?=@)")
-_NAMED = re.compile(
+_SECRET_ASSIGNMENT = re.compile(
     r"(?i)((?:password|passwd|pwd|secret|token|api[_-]?key|authorization)\w*\W{0,2}[=:]\s*)"
     r"((?:bearer|basic)\s+\S+|'[^']*'|\"[^\"]*\"|[^\s&;,'\"]+)"
 )
@@ -25,8 +25,8 @@ def without_secrets(text: str, secrets: Iterable[str] = ()) -> str:
     """Mask `secrets`, credentials in URLs and the values of secret-like names, and truncate the text."""
     for secret in sorted({each for each in secrets if each}, key=len, reverse=True):
         for form in (secret, quote(secret, safe=""), quote_plus(secret)):
-            text = text.replace(form, _HIDDEN)
-    text = _NAMED.sub(rf"\1{_HIDDEN}", _USER_INFO.sub(_HIDDEN, text[:_READ_CHARS_MAX]))
+            text = text.replace(form, _MASK)
+    text = _SECRET_ASSIGNMENT.sub(rf"\1{_MASK}", _USER_INFO.sub(_MASK, text[:_READ_CHARS_MAX]))
     return " ".join(text.encode("utf-8", "replace").decode().split())[:WHY_CHARS_MAX]
 
 

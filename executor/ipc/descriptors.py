@@ -1,4 +1,4 @@
-"""Datagrams that carry file descriptors, between the node and its fork server (shell)."""
+"""Datagrams that carry file descriptors, between the node and its fork server."""
 
 from __future__ import annotations
 

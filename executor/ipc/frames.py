@@ -33,29 +33,29 @@ class FrameReader:
     """Splits a byte stream into messages, buffering at most one incomplete frame."""
 
     def __init__(self) -> None:
-        self._rest = bytearray()
+        self._partial = bytearray()
 
     def feed(self, data: bytes) -> list[Message]:
         """Add bytes and return the messages that are now complete. Raises `FrameError` for invalid data."""
-        if self._rest:
-            self._rest += data
-            if len(self._rest) < _LENGTH.size + self._announced(self._rest, 0):
+        if self._partial:
+            self._partial += data
+            if len(self._partial) < _LENGTH.size + self._body_length(self._partial, 0):
                 return []
-            data, self._rest = bytes(self._rest), bytearray()
+            data, self._partial = bytes(self._partial), bytearray()
         messages: list[Message] = []
         start, size = 0, len(data)
         while size - start >= _LENGTH.size:
-            end = start + _LENGTH.size + self._announced(data, start)
+            end = start + _LENGTH.size + self._body_length(data, start)
             if end > size:
                 break
             messages.append(_unpack(data[start + _LENGTH.size : end]))
             start = end
         if start < size:
-            self._rest += data[start:]
+            self._partial += data[start:]
         return messages
 
     @staticmethod
-    def _announced(data: bytes | bytearray, start: int) -> int:
+    def _body_length(data: bytes | bytearray, start: int) -> int:
         if len(data) - start < _LENGTH.size:
             return 0
         length: int = _LENGTH.unpack_from(data, start)[0]

@@ -1,7 +1,8 @@
 """Shared memory that holds a runner's running tasks and the node's current lease.
 
-The table outlives a killed runner, so the node can charge the right task. It also stays readable while the node is
-suspended, so the runner knows when to stop.
+The runner is a worker process. The table survives its death, so the node can tell which task was running and count the
+failed attempt against it. A task that has been claimed may run only while the node's lease is valid. The lease stays
+readable while the node is suspended, so the runner knows when to stop.
 
 There is one row per slot, with a task number, start time and lease. A process that runs one task at a time uses only
 row 0, and a call of a batch handler uses a row for each task. The runner writes the rows, and the node reads them. In
@@ -23,8 +24,8 @@ LEASE_MARGIN_S = 1.0
 _HEADER_BYTES = 64
 _COLUMN_BYTES = 8 * SLOTS_MAX
 TABLE_BYTES = _HEADER_BYTES + 3 * _COLUMN_BYTES
-_BEGUN, _LEASE, _UNTIL, _OUTLIVED = range(4)  # indexes of the 8-byte header cells
-_UNLEASED = bytes(_COLUMN_BYTES)
+_LAST_STARTED, _LEASE, _EXPIRY, _LEASE_KILL = range(4)  # indexes of the 8-byte header cells
+_NO_LEASES = bytes(_COLUMN_BYTES)
 
 
 class SlotTable:
@@ -48,13 +49,13 @@ class SlotTable:
         view.release()
 
     @property
-    def begun(self) -> int:
+    def last_started(self) -> int:
         """The highest task number that has started. A single-slot process need not set it, because row 0 has it."""
-        return max(self._header[_BEGUN], self.numbers[0])
+        return max(self._header[_LAST_STARTED], self.numbers[0])
 
-    @begun.setter
-    def begun(self, number: int) -> None:
-        self._header[_BEGUN] = number
+    @last_started.setter
+    def last_started(self, number: int) -> None:
+        self._header[_LAST_STARTED] = number
 
     def running(self, rows: int = SLOTS_MAX) -> list[tuple[int, float]]:
         """Return `(number, start time)` for each running task in the first `rows` rows."""
@@ -66,31 +67,31 @@ class SlotTable:
     def hold(self, lease: int, until_s: float) -> None:
         """Set the current lease and its monotonic expiry time. Called by the node."""
         if self._header[_LEASE] != lease:
-            self._times[_UNTIL] = 0.0
+            self._times[_EXPIRY] = 0.0
             self._header[_LEASE] = lease
-        self._times[_UNTIL] = until_s
+        self._times[_EXPIRY] = until_s
 
     def holds(self, lease: int, now: float) -> bool:
         """Return whether tasks with this lease may run."""
         if self._header[_LEASE] != lease:
             return False
-        until_s = self._times[_UNTIL]
+        until_s = self._times[_EXPIRY]
         return self._header[_LEASE] == lease and now < until_s - LEASE_MARGIN_S
 
-    def outlives(self, now: float) -> bool:
+    def has_expired_lease(self, now: float) -> bool:
         """Return whether any task is running under a lease that has expired or been replaced."""
-        if self.leases.tobytes() == _UNLEASED:
+        if self.leases.tobytes() == _NO_LEASES:
             return False
         return not all(self.holds(lease, now) for lease in {*self.leases.tolist()} - {0})
 
     @property
-    def is_outlived(self) -> bool:
+    def was_killed_for_lease(self) -> bool:
         """Whether the process was ended because a task outlived its lease."""
-        return bool(self._header[_OUTLIVED])
+        return bool(self._header[_LEASE_KILL])
 
-    def note_outlived(self) -> None:
+    def record_lease_kill(self) -> None:
         """Set before the process is ended because a task outlived its lease."""
-        self._header[_OUTLIVED] = 1
+        self._header[_LEASE_KILL] = 1
 
     def close(self) -> None:
         """Unmap the table. It cannot be read afterward."""

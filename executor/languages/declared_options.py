@@ -31,11 +31,11 @@ def read_options(options: Mapping[str, object]) -> Handler:
         isolate=options.get("isolate") is True,
         max_running=_count(options, "max_running"),
         retry=Retry() if attempts is None else Retry(max_attempts=attempts),
-        check=_terms(name, options) if options.get("has_check") is True else None,
+        check=_check_terms(name, options) if options.get("has_check") is True else None,
     )
 
 
-def _terms(name: str, options: Mapping[str, object]) -> CheckTerms:
+def _check_terms(name: str, options: Mapping[str, object]) -> CheckTerms:
     is_fencing = options.get("is_fencing") is True
     settle_s = _seconds(options, "settle_s")
     if settle_s is None or is_fencing:
@@ -64,8 +64,8 @@ def _count(options: Mapping[str, object], option: str) -> int | None:
     return value
 
 
-def _value(options: Mapping[str, object], option: str, types: tuple[type, ...], wanted: str) -> Any:
+def _value(options: Mapping[str, object], option: str, types: tuple[type, ...], expected: str) -> Any:
     value = options.get(option)
     if value is None or type(value) in types:
         return value
-    raise HandlerError(f"handler {options.get('name')!r}: {option} is {value!r}; expected {wanted}")
+    raise HandlerError(f"handler {options.get('name')!r}: {option} is {value!r}; expected {expected}")

@@ -11,7 +11,7 @@ from pathlib import Path
 from quorate.executor.errors import JavaMissing
 
 JAVA_MIN = 17
-ANSWER_S = 15.0
+VERSION_TIMEOUT_S = 15.0
 
 
 def find_java() -> Path:
@@ -24,8 +24,8 @@ def find_java() -> Path:
         JavaMissing: No suitable Java was found.
     """
     home, found = os.environ.get("JAVA_HOME"), shutil.which("java")
-    named = [Path(home) / "bin" / "java"] if home else []
-    for java in [*named, *([Path(found)] if found else [])]:
+    from_home = [Path(home) / "bin" / "java"] if home else []
+    for java in [*from_home, *([Path(found)] if found else [])]:
         if _version(java) >= JAVA_MIN:
             return java
     try:
@@ -56,7 +56,7 @@ def _version(java: Path) -> int:
     except OSError:
         try:
             text = subprocess.run(
-                [str(java), "-version"], capture_output=True, text=True, timeout=ANSWER_S, check=False
+                [str(java), "-version"], capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=False
             ).stderr
         except (OSError, subprocess.TimeoutExpired):
             return 0

@@ -52,12 +52,12 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
                 )
             found[name] = RegisteredHandler(
                 declaration=declaration,
-                function=threads.calling(call, is_check=False),
+                function=threads.wrap(call, is_check=False),
                 signature=None,
                 wants_context=True,
                 foreign=ForeignCalls(
                     interrupt=threads.interrupt,
-                    check=None if declaration.check is None else threads.calling(call, is_check=True),
+                    check=None if declaration.check is None else threads.wrap(call, is_check=True),
                 ),
             )
     return found
@@ -111,7 +111,8 @@ def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
 class JavaThread:
     """The state of one thread that runs Java handlers.
 
-    `call` and `stop` are methods of its Java `Seat`. `run` is the number of the latest run, and `task` is its task.
+    `call` and `stop` are methods of the Java object (`Seat.java`) that runs handlers on this thread. `run` is the
+    number of the latest run, and `task` is its task.
     """
 
     __slots__ = ("call", "run", "stop", "task")
@@ -126,24 +127,25 @@ class JavaThreads:
     """Keeps a `JavaThread` for each thread that has run a Java handler. Java calls back into `progress`."""
 
     def __init__(self, jpype: Any) -> None:
-        self._mine = threading.local()
+        self._thread_local = threading.local()
         self._by_ident: dict[int, JavaThread] = {}
-        self._kind = jpype.JClass("io.quorate.runner.Seat")
+        self._seat_class = jpype.JClass("io.quorate.runner.Seat")
         self._reports = jpype.JProxy("io.quorate.runner.Seat$Reports", inst=self)
 
-    def calling(self, call: Any, *, is_check: bool) -> ForeignFunction:
+    def wrap(self, call: Any, *, is_check: bool) -> ForeignFunction:
         """Return a function that calls the handler, or its check if `is_check` is set."""
-        mine, attach = self._mine, self._attach
+        thread_local, attach = self._thread_local, self._attach
 
         def run(arguments: bytes, task: ForeignTask) -> Encoded | None:
-            thread: JavaThread = getattr(mine, "thread", None) or attach()
+            thread: JavaThread = getattr(thread_local, "thread", None) or attach()
             thread.task = task
             thread.run = number = thread.run + 1
             if task.is_cancelled():  # the interrupt arrived before this run had a number
                 raise ForeignError("the task was interrupted before the handler started")
             fields = task.fields
-            answer = thread.call(call, number, arguments, fields[1], fields[2], fields[5], is_check, task.trace)
-            return None if answer is None else _result(bytes(answer))
+            key, attempt, kind = fields[1], fields[2], fields[5]
+            response = thread.call(call, number, arguments, key, attempt, kind, is_check, task.trace)
+            return None if response is None else _result(bytes(response))
 
         return run
 
@@ -161,17 +163,17 @@ class JavaThreads:
 
     def _attach(self) -> JavaThread:
         ident = threading.get_ident()
-        thread = JavaThread(self._kind(ident, self._reports))
-        self._mine.thread = self._by_ident[ident] = thread
+        thread = JavaThread(self._seat_class(ident, self._reports))
+        self._thread_local.thread = self._by_ident[ident] = thread
         return thread
 
 
-def _result(answer: bytes) -> Encoded | None:
+def _result(response: bytes) -> Encoded | None:
     """Decode the response of Java's `Seat.run`. Raises `ForeignError` if the handler failed."""
-    if answer[0] == RESULT:
-        return Encoded(answer[1:])
-    values = decode_value(answer[1:])
-    if answer[0] == PRINTED:
+    if response[0] == RESULT:
+        return Encoded(response[1:])
+    values = decode_value(response[1:])
+    if response[0] == PRINTED:
         result, printed = values
         sys.stdout.write(printed)
         return None if result is None else Encoded(result)

@@ -1,7 +1,7 @@
 """Runs C handlers from a shared library, which cffi loads into the worker process. `quorate.h` defines the ABI.
 
-The main thread makes one call at a time and releases the GIL, so the side thread keeps running. A crash in the library
-ends the process and uses one attempt of the running task.
+The main thread makes one call at a time and releases the GIL, so the worker's other threads keep running. A crash in
+the library ends the process and uses one attempt of the running task.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from quorate.executor.task import Answer
 
 HEADER = Path(__file__).parent / "quorate.h"
 ABI = 2
-ABI_LEAST = 1  # in version 1, the context struct ends before `trace`
-DONE, FAILED, NEVER, LATER = range(4)
+ABI_MIN = 1  # in version 1, the context struct ends before `trace`
+DONE, FAILED, NEVER, LATER = range(4)  # statuses of `quorate_run`: success, failure, never retry, retry later
 ANSWERS = (Answer.UNKNOWN, Answer.DONE, Answer.NOT_DONE)
 MESSAGE_BYTES_MAX = 10_000
 _FLAGS = ("has_check", "is_fencing")
@@ -66,7 +66,7 @@ class Library:
             )
         except (OSError, AttributeError) as error:
             raise HandlerLoadError(f"{path} cannot be loaded as a handler library (see quorate.h): {error}") from None
-        if not ABI_LEAST <= abi <= ABI:
+        if not ABI_MIN <= abi <= ABI:
             raise HandlerLoadError(
                 f"{path} was built with version {abi} of quorate.h, but this node uses version {ABI}; rebuild the library"
             )
@@ -113,38 +113,38 @@ class Library:
         check = None
         if declaration.check is not None:
             try:
-                check = self._checking(name, self._library.quorate_check)
+                check = self._wrap_check(name, self._library.quorate_check)
             except AttributeError:
                 raise HandlerLoadError(
                     f"{self._path}: handler {declaration.name!r} sets has_check, but the library does not define quorate_check"
                 ) from None
         return RegisteredHandler(
             declaration=declaration,
-            function=self._calling(name),
+            function=self._wrap_handler(name),
             signature=None,
             wants_context=True,
             foreign=ForeignCalls(interrupt=self._interrupt, check=check),
         )
 
-    def _calling(self, encoded_name: bytes) -> ForeignFunction:
+    def _wrap_handler(self, encoded_name: bytes) -> ForeignFunction:
         ffi, call, context, out, out_size = self._ffi, self._run, self._context, self._out, self._out_size
         name, null = ffi.new("char[]", encoded_name), ffi.NULL
 
         def run(arguments: bytes, task: ForeignTask) -> Encoded | None:
-            self._begin(task)
+            self._prepare_context(task)
             out[0] = null
             status = call(name, arguments, len(arguments), out, out_size, context)
             if status == DONE and out[0] == null:
                 return None
-            return self._end(status)
+            return self._take_result(status)
 
         return run
 
-    def _checking(self, encoded_name: bytes, call: Any) -> ForeignFunction:
+    def _wrap_check(self, encoded_name: bytes, call: Any) -> ForeignFunction:
         name = self._ffi.new("char[]", encoded_name)
 
         def check(arguments: bytes, task: ForeignTask) -> Encoded | None:
-            self._begin(task)
+            self._prepare_context(task)
             code = call(name, arguments, len(arguments), self._context)
             answer = ANSWERS[code] if 0 <= code < len(ANSWERS) else Answer.UNKNOWN
             why = "the check could not tell" if answer is Answer.UNKNOWN else ""
@@ -152,7 +152,7 @@ class Library:
 
         return check
 
-    def _begin(self, task: ForeignTask) -> None:
+    def _prepare_context(self, task: ForeignTask) -> None:
         context = self._context
         self._task = task
         context.key, context.attempt, kind = task.fields[1], task.fields[2], task.fields[5]
@@ -169,19 +169,19 @@ class Library:
     def _interrupt(self, ident: int) -> None:
         self._context.is_cancelled = 1
 
-    def _end(self, status: int) -> Encoded:
+    def _take_result(self, status: int) -> Encoded:
         """Free the output buffer and return its contents as the result, or raise them as a `ForeignError`."""
-        given = b""
+        output = b""
         if self._out[0] != self._ffi.NULL:
-            given = self._ffi.buffer(self._out[0], self._out_size[0])[:]
+            output = self._ffi.buffer(self._out[0], self._out_size[0])[:]
             self._free(self._out[0])
         if status == DONE:
             try:
-                decode_value(given)
+                decode_value(output)
             except PayloadError as error:
                 raise ForeignError(f"PayloadError: the result cannot be sent: {error}", is_final=True) from None
-            return Encoded(given)
-        text = given[:MESSAGE_BYTES_MAX].decode("utf-8", "replace") or f"quorate_run returned {status}"
+            return Encoded(output)
+        text = output[:MESSAGE_BYTES_MAX].decode("utf-8", "replace") or f"quorate_run returned {status}"
         after_s = self._context.after_s if status == LATER else None
         raise ForeignError(f"Error: {text}", after_s=after_s, is_final=status == NEVER)
 

@@ -20,9 +20,9 @@ from quorate.executor.handlers.source import Source
 from quorate.executor.plugins.plugin_store import PLUGIN, PluginStore, name_of
 from quorate.executor.plugins.trust import check_owner, signed_copy
 
-LOOK_S = 1.0
+SCAN_INTERVAL_S = 1.0
 WHEELS = "wheels"  # subdirectory with dependencies for machines without network access
-KINDS = (".py", ".zip", ".whl")
+SUFFIXES = (".py", ".zip", ".whl")
 
 log = logging.getLogger(__name__)
 
@@ -62,8 +62,8 @@ class PluginDirectory:
         self._load, self._unload, self._failed = load, unload, failed
         # The wheels in the directory are not signed, so they are not installed if signatures are required.
         self._store = PluginStore(store, *([] if key is not None else [self._directory / WHEELS]))
-        self._taken: dict[str, PluginFiles] = {}  # the version last loaded or refused
-        self._before: dict[str, PluginFiles] = {}  # the result of the last scan
+        self._processed: dict[str, PluginFiles] = {}  # the version last loaded or refused
+        self._last_scan: dict[str, PluginFiles] = {}  # the result of the last scan
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="plugins", daemon=True)
 
@@ -73,9 +73,9 @@ class PluginDirectory:
             raise PluginRefused(
                 f"the plugin directory {self._directory} does not exist; create it, or remove the setting"
             )
-        self._before = self._look()
-        for name, found in self._before.items():
-            self._take(name, found)
+        self._last_scan = self._scan()
+        for name, snapshot in self._last_scan.items():
+            self._verify_and_load(name, snapshot)
 
     def start(self) -> None:
         self._thread.start()
@@ -87,9 +87,9 @@ class PluginDirectory:
 
     def _watch(self) -> None:
         try:
-            while not self._stopping.wait(LOOK_S):
+            while not self._stopping.wait(SCAN_INTERVAL_S):
                 try:
-                    self._follow()
+                    self._apply_changes()
                 # A file may have been deleted during the scan. The next scan tries again.
                 except OSError as error:
                     log.warning("cannot scan the plugin directory %s: %s", self._directory, error)
@@ -98,34 +98,34 @@ class PluginDirectory:
         except BaseException as error:
             self._failed(error)
 
-    def _follow(self) -> None:
-        before, self._before = self._before, self._look()
-        for name in self._taken.keys() - self._before.keys():
-            del self._taken[name]
+    def _apply_changes(self) -> None:
+        previous, self._last_scan = self._last_scan, self._scan()
+        for name in self._processed.keys() - self._last_scan.keys():
+            del self._processed[name]
             self.refused.pop(name, None)
             self._unload(PLUGIN + name)
-        for name, found in self._before.items():
-            if found == before.get(name) and found != self._taken.get(name):
-                self._take(name, found)
+        for name, snapshot in self._last_scan.items():
+            if snapshot == previous.get(name) and snapshot != self._processed.get(name):
+                self._verify_and_load(name, snapshot)
 
-    def _look(self) -> dict[str, PluginFiles]:
+    def _scan(self) -> dict[str, PluginFiles]:
         plugins: dict[str, PluginFiles] = {}
         for path in sorted(self._directory.iterdir()):
             if path.name.startswith((".", "_")) or path.name == WHEELS:
                 continue
-            if path.is_dir() or path.suffix in KINDS:
-                found, name = _found(path), name_of(path)
-                if name not in plugins or found.changed_ns > plugins[name].changed_ns:
-                    plugins[name] = found
+            if path.is_dir() or path.suffix in SUFFIXES:
+                snapshot, name = _snapshot(path), name_of(path)
+                if name not in plugins or snapshot.changed_ns > plugins[name].changed_ns:
+                    plugins[name] = snapshot
         return plugins
 
-    def _take(self, name: str, found: PluginFiles) -> None:
-        self._taken[name] = found
+    def _verify_and_load(self, name: str, snapshot: PluginFiles) -> None:
+        self._processed[name] = snapshot
         try:
-            check_owner(found.path, self._directory)
-            with tempfile.TemporaryDirectory(prefix="quorate-plugin-") as own:
-                path = found.path if self._key is None else signed_copy(found.path, self._key, Path(own))
-                source = self._store.take(path)
+            check_owner(snapshot.path, self._directory)
+            with tempfile.TemporaryDirectory(prefix="quorate-plugin-") as temporary:
+                path = snapshot.path if self._key is None else signed_copy(snapshot.path, self._key, Path(temporary))
+                source = self._store.add(path)
         except (PluginRefused, OSError, ValueError, ConfigError) as refused:
             self.refused[name] = str(refused)
             log.error("plugin %s was not loaded: %s", name, refused)
@@ -134,7 +134,7 @@ class PluginDirectory:
             self._load(source)
 
 
-def _found(path: Path) -> PluginFiles:
+def _snapshot(path: Path) -> PluginFiles:
     """Take a snapshot of a plugin's files, ignoring `__pycache__`."""
     files = [path, *(each for each in path.rglob("*") if "__pycache__" not in str(each))]
     stats = [(str(each), each.lstat()) for each in sorted(files)]

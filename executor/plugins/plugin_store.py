@@ -50,7 +50,7 @@ class PluginStore:
         self._folder = folder
         self._wheels = (folder / "wheels", *wheels)
 
-    def take(self, plugin: Path) -> Source:
+    def add(self, plugin: Path) -> Source:
         """Copy the plugin into the store and return a source for the copy. Raises `PluginRefused`."""
         name = name_of(plugin)
         if not name.isidentifier():
@@ -62,39 +62,41 @@ class PluginStore:
             code.mkdir(parents=True)
             _copy(plugin, name, code)
             version = _digest(code)[:VERSION_CHARACTERS]
-            kept = self._folder / f"{name}-{version}"
-            if not kept.exists():
-                self._install(plugin, name, home)
-                os.rename(home, kept)
-        os.utime(kept)
-        self._forget_old(name)
-        paths = [str(path) for path in (kept / "packages", kept / "code") if path.exists()]
+            stored = self._folder / f"{name}-{version}"
+            if not stored.exists():
+                self._install_dependencies(plugin, name, home)
+                os.rename(home, stored)
+        os.utime(stored)
+        self._prune_versions(name)
+        paths = [str(path) for path in (stored / "packages", stored / "code") if path.exists()]
         return Source(
             name=PLUGIN + name,
             version=version,
-            parts=_modules(kept / "code", name),
+            parts=_modules(stored / "code", name),
             options=tuple((PATH, path) for path in paths),
         )
 
-    def _forget_old(self, name: str) -> None:
-        kept = sorted(self._folder.glob(f"{name}-*"), key=lambda path: path.stat().st_mtime_ns)
-        for path in kept[:-VERSIONS_KEPT]:
+    def _prune_versions(self, name: str) -> None:
+        stored = sorted(self._folder.glob(f"{name}-*"), key=lambda path: path.stat().st_mtime_ns)
+        for path in stored[:-VERSIONS_KEPT]:
             shutil.rmtree(path, ignore_errors=True)
 
-    def _install(self, plugin: Path, name: str, home: Path) -> None:
+    def _install_dependencies(self, plugin: Path, name: str, home: Path) -> None:
         """Install the plugin's dependencies, if it has any."""
         code = home / "code"
         listed = [path for path in (code / REQUIREMENTS, code / name / REQUIREMENTS) if path.exists()]
-        needed = [f"--requirement={path}" for path in listed] + _required(code)
-        if not needed:
+        requirements = [f"--requirement={path}" for path in listed] + _required(code)
+        if not requirements:
             return
         wheels = self._wheels[0]
         wheels.mkdir(exist_ok=True)
         links = [f"--find-links={path}" for path in self._wheels if path.exists()]
-        fetched = _pip("wheel", f"--wheel-dir={wheels}", *links, *needed)
-        installed = _pip("install", "--no-index", f"--target={home / 'packages'}", *links, *needed)
-        if installed is not None:
-            raise PluginRefused(f"the dependencies of {plugin.name} cannot be installed: {fetched or installed}")
+        fetch_error = _pip("wheel", f"--wheel-dir={wheels}", *links, *requirements)
+        install_error = _pip("install", "--no-index", f"--target={home / 'packages'}", *links, *requirements)
+        if install_error is not None:
+            raise PluginRefused(
+                f"the dependencies of {plugin.name} cannot be installed: {fetch_error or install_error}"
+            )
 
 
 def _copy(plugin: Path, name: str, code: Path) -> None:
@@ -147,9 +149,9 @@ def _pip(*arguments: str) -> str | None:
     """Run pip. Return `None` on success, and otherwise a description of the error."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input", *arguments, "--quiet"]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PIP_S_MAX, check=False)
+        process = subprocess.run(command, capture_output=True, text=True, timeout=PIP_S_MAX, check=False)
     except subprocess.TimeoutExpired:
         return f"pip took longer than {PIP_S_MAX:g} s"
-    if done.returncode == 0:
+    if process.returncode == 0:
         return None
-    return " ".join(done.stderr.strip().splitlines()[-PIP_LINES_SHOWN:]) or f"exit code {done.returncode}"
+    return " ".join(process.stderr.strip().splitlines()[-PIP_LINES_SHOWN:]) or f"exit code {process.returncode}"

@@ -19,24 +19,24 @@ SIGNATURE = ".sig"
 
 def check_owner(plugin: Path, directory: Path) -> None:
     """Raise `PluginRefused` if another user could have changed the plugin or its directory."""
-    for path in (directory, *_below(plugin)):
-        found = path.lstat()
-        if stat.S_ISLNK(found.st_mode):
+    for path in (directory, *_walk(plugin)):
+        info = path.lstat()
+        if stat.S_ISLNK(info.st_mode):
             raise PluginRefused(f"{path} is a symbolic link; replace it with the file itself")
-        if found.st_uid not in (0, os.geteuid()):
+        if info.st_uid not in (0, os.geteuid()):
             raise PluginRefused(
-                f"{path} belongs to user {found.st_uid}, but the node runs as user {os.geteuid()}; chown it to the "
+                f"{path} belongs to user {info.st_uid}, but the node runs as user {os.geteuid()}; chown it to the "
                 "node's user or root"
             )
-        if found.st_mode & stat.S_IWOTH:
+        if info.st_mode & stat.S_IWOTH:
             raise PluginRefused(f"{path} is world-writable; run chmod o-w {path}")
 
 
-def _below(path: Path) -> Iterator[Path]:
+def _walk(path: Path) -> Iterator[Path]:
     yield path
     if path.is_dir() and not path.is_symlink():
         for child in sorted(path.iterdir()):
-            yield from _below(child)
+            yield from _walk(child)
 
 
 def signed_copy(plugin: Path, key: Path, folder: Path) -> Path:
@@ -56,13 +56,13 @@ def signed_copy(plugin: Path, key: Path, folder: Path) -> Path:
     signature = plugin.with_name(plugin.name + SIGNATURE)
     try:
         public = load_pem_public_key(key.read_bytes())
-        signed, content = signature.read_bytes(), plugin.read_bytes()
+        signature_bytes, content = signature.read_bytes(), plugin.read_bytes()
     except (OSError, ValueError) as error:
         raise PluginRefused(f"the signature of {plugin} cannot be verified: {error}") from error
     if not isinstance(public, Ed25519PublicKey):
         raise PluginRefused(f"{key} is not an Ed25519 public key")
     try:
-        public.verify(signed, content)
+        public.verify(signature_bytes, content)
     except InvalidSignature:
         raise PluginRefused(
             f"{signature} is not a valid signature of {plugin.name} for the key {key}; sign the plugin again"

@@ -15,7 +15,7 @@ import grpc
 
 from quorate.executor.errors import ExecutorError
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
-from quorate.executor.remote_workers.tls_diagnosis import context_of, tls_trouble
+from quorate.executor.remote_workers.tls_diagnosis import context_of, diagnose_tls
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
@@ -100,7 +100,7 @@ class Access:
             ExecutorError: A file is unreadable or invalid.
         """
         context = context_of(self.ca, self.certificate, self.key)
-        return tls_trouble(node, context, has_certificate=self.certificate is not None)
+        return diagnose_tls(node, context, has_certificate=self.certificate is not None)
 
     def headers(self) -> tuple[tuple[str, str], ...]:
         """Return the gRPC metadata that carries the token, or an empty tuple if there is no token."""
@@ -117,8 +117,8 @@ class Access:
         """
         if self.token is None:
             return True
-        shown = next((value for name, value in headers if name == _HEADER), "")
-        text = shown.encode() if isinstance(shown, str) else shown
+        presented = next((value for name, value in headers if name == _HEADER), "")
+        text = presented.encode() if isinstance(presented, str) else presented
         return hmac.compare_digest(text, (_SCHEME + self.token).encode())
 
 

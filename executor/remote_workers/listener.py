@@ -26,9 +26,9 @@ from quorate.executor.remote_workers.worker_stream import WorkerStream
 from quorate.executor.system.loopback import is_loopback
 
 WORKERS_MAX = 200  # streams per node, with two threads each
-HELLO_S = 10.0
-WAITING_MAX = 32  # messages per worker that can be queued for the owner thread
-STOP_S = 2.0
+HELLO_TIMEOUT_S = 10.0
+QUEUED_MESSAGES_MAX = 32  # messages per worker that can be queued for the owner thread
+STOP_GRACE_S = 2.0
 
 _log = logging.getLogger(__name__)
 
@@ -76,7 +76,7 @@ class WorkerListener:
         self._server.start()
         return int(port)
 
-    def stop(self, grace_s: float = STOP_S) -> None:
+    def stop(self, grace_s: float = STOP_GRACE_S) -> None:
         """Stop accepting workers, and cancel the streams that are still open after `grace_s`."""
         self._server.stop(grace_s).wait(grace_s + 1.0)
         self._threads.shutdown(wait=False, cancel_futures=True)
@@ -103,16 +103,16 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
         threading.Thread(target=self._read, args=(messages, stream), name=name, daemon=True).start()
         yield from stream.messages()
         if context.is_active():
-            _refuse(context, grpc.StatusCode.UNAVAILABLE, stream.farewell)
+            _refuse(context, grpc.StatusCode.UNAVAILABLE, stream.close_reason)
 
     def _read(self, messages: Iterator[pb.FromWorker], stream: WorkerStream) -> None:
-        received = threading.Semaphore(WAITING_MAX)
+        queue_capacity = threading.Semaphore(QUEUED_MESSAGES_MAX)
         try:
             for message in messages:
-                while not received.acquire(timeout=1.0):
+                while not queue_capacity.acquire(timeout=1.0):
                     if not stream.is_open:
                         return
-                self._portal.receive(stream, message, received)
+                self._portal.receive(stream, message, queue_capacity)
         except (grpc.RpcError, ExecutorError) as error:  # the stream broke, or the executor has stopped
             _log.debug("worker_stream_ended: %r", error)
         except Exception:  # grpc raises a bare Exception when a stream is cancelled
@@ -129,8 +129,8 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
 
 
 def _read_hello(messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> pb.WorkerHello:
-    """Read the hello. Reject a worker that sends another message first, or nothing within `HELLO_S`."""
-    timer = threading.Timer(HELLO_S, context.cancel)
+    """Read the hello. Reject a worker that sends another message first, or nothing within `HELLO_TIMEOUT_S`."""
+    timer = threading.Timer(HELLO_TIMEOUT_S, context.cancel)
     timer.daemon = True
     timer.start()
     try:

@@ -1,7 +1,8 @@
 """The runner that represents one remote worker on the node.
 
-Only the owner thread uses it, and nothing here blocks. It survives reconnections; `remote_session.py` tracks the state.
-The worker's messages are converted to those of a local worker process, so the rest of the executor treats both alike.
+Only the executor's main loop, the owner thread, uses it, and nothing here blocks. It survives reconnections;
+`remote_session.py` tracks the state. The worker's messages are converted to those of a local worker process, so the
+rest of the executor treats both alike.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.verdicts import KillReason, verdicts_on
 from quorate.executor.task import Form, Status, Task
 
-FAREWELL_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
+DISCONNECT_GRACE_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
 
 _number = itemgetter(0)
 
@@ -60,7 +61,7 @@ class RemoteRunner(Runner):
                 self._handlers[check.name] = check
         self._stream = stream
         self._lease = (0, 0.0)
-        self._beat = (0, now)  # the number and arrival time of the last heartbeat
+        self._last_heartbeat = (0, now)  # the number and arrival time of the last heartbeat
         self._cancelled: set[int] = set()
         self._recalled: set[int] = set()
 
@@ -74,8 +75,8 @@ class RemoteRunner(Runner):
         limits_s = timeouts_s(tasks, self._handlers)
         self.session.sent(first, limits_s)
         # Computed for each batch, because the wall clock can be adjusted.
-        beat_came_s = time.time() - (time.monotonic() - self._beat[1])
-        self._put(partial(run_message, first, tasks, limits_s, beat_came_s))
+        heartbeat_arrived_s = time.time() - (time.monotonic() - self._last_heartbeat[1])
+        self._put(partial(run_message, first, tasks, limits_s, heartbeat_arrived_s))
 
     def cancel(self, number: int) -> None:
         self._cancelled.add(number)
@@ -96,7 +97,7 @@ class RemoteRunner(Runner):
         is_new = self._lease[0] != lease
         self._lease = lease, until_s
         if is_new:
-            self._tell_lease()
+            self._send_lease()
 
     def kill(self, why: KillReason) -> None:
         """Give up on the task that `why` names, or on the whole worker if it names no task."""
@@ -121,7 +122,7 @@ class RemoteRunner(Runner):
     def running(self) -> list[tuple[int, float]]:
         return self.session.running(time.monotonic())
 
-    def look(self, now: float) -> None:
+    def check_timeouts(self, now: float) -> None:
         """Give up on overdue tasks, and detect a worker that is stuck, drained, silent or gone."""
         before = self.session.state
         for number in self.session.overdue(now):
@@ -129,16 +130,16 @@ class RemoteRunner(Runner):
         if self.session.is_stuck:
             why = "all of the worker's slots are occupied by tasks that do not stop"
             self.kill(KillReason(number=None, status=Status.LOST, why=why))
-        is_late = self.draining_s is not None and now - self.draining_s > FAREWELL_S
+        is_late = self.draining_s is not None and now - self.draining_s > DISCONNECT_GRACE_S
         if is_late and not self.session.open_numbers:
             self.end()
-        if self.session.looked(now) is not before:
+        if self.session.update_state(now) is not before:
             self._stream.close("the worker sent no message for too long")
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Treat every unanswered task as started, because the worker's progress is unknown."""
         numbers = list(unanswered)
-        return verdicts_on(numbers, begun=0, running=numbers, killed=self.killed)
+        return verdicts_on(numbers, last_started=0, running=numbers, killed=self.killed)
 
     @property
     def how_it_ended(self) -> str:
@@ -149,11 +150,11 @@ class RemoteRunner(Runner):
 
     # Messages from the worker.
 
-    def came_back(self, numbers: Iterable[int], stream: WorkerStream, now: float) -> None:
+    def resume(self, numbers: Iterable[int], stream: WorkerStream, now: float) -> None:
         """Resume the session on a new stream, and resend any cancellations and drain request."""
         self._stream.close("the worker has reconnected on another stream")
         self._stream = stream
-        missing = self.session.came_back(numbers, now)
+        missing = self.session.resume(numbers, now)
         self.welcome(now, is_resumed=True)
         if missing:
             self.received.append(["recalled", missing])
@@ -166,17 +167,17 @@ class RemoteRunner(Runner):
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
         """Record a disconnection, unless the stream has already been replaced."""
         if stream is self._stream:
-            self.session.broke(now)
+            self.session.disconnected(now)
             if self.draining_s is not None and not self.session.open_numbers:
                 self.session.end()
 
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message. `rows` are the task results in it, as converted by `read_ends`."""
-        self.session.spoke(now)
+        self.session.message_arrived(now)
         match message.WhichOneof("word"):
             case "ended":
-                counted, stopped = self.session.ended(message.ended.serial, rows)
-                self.received += as_messages(counted, self._recalled)
+                results, stopped = self.session.ended(message.ended.serial, rows)
+                self.received += as_messages(results, self._recalled)
                 if self._cancelled or self._recalled:
                     numbers = list(map(_number, rows))
                     self._cancelled.difference_update(numbers)
@@ -184,8 +185,8 @@ class RemoteRunner(Runner):
                 if stopped:
                     self.received.append(["stopped", stopped])
             case "beat":
-                self._beat = message.beat.number, now
-                self._tell_lease()
+                self._last_heartbeat = message.beat.number, now
+                self._send_lease()
             case "progress" if message.progress.number in self.session.open_numbers:
                 progress = message.progress
                 total = progress.total if progress.HasField("total") else None
@@ -204,26 +205,26 @@ class RemoteRunner(Runner):
             return_s=self.session.return_s,
         )
         self._put(lambda: pb.ToWorker(welcome=welcome))
-        self._beat = 0, now
-        self._tell_lease()
+        self._last_heartbeat = 0, now
+        self._send_lease()
 
     # Internals.
 
-    def _tell_lease(self) -> None:
+    def _send_lease(self) -> None:
         """Send the lease's remaining time, measured from the arrival of the worker's last heartbeat.
 
         The worker counts from when it sent that heartbeat, so network delay cannot extend the lease. The time is capped
         at `return_s`, so tasks that need the lease have stopped before the node considers the worker gone.
         """
-        number, came_s = self._beat
+        number, arrived_s = self._last_heartbeat
         lease, until_s = self._lease
-        left_s = max(0.0, min(until_s - came_s, self.session.return_s))
+        left_s = max(0.0, min(until_s - arrived_s, self.session.return_s))
         self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=number, lease=lease, lease_left_s=left_s)))
 
     def _put(self, make: Callable[[], pb.ToWorker]) -> None:
-        """Queue a message. It is dropped if the stream is closed; `came_back` recovers from such losses."""
-        self._stream.put(lambda: self._acknowledging(make()))
+        """Queue a message. It is dropped if the stream is closed; `resume` recovers from such losses."""
+        self._stream.put(lambda: self._with_acknowledgment(make()))
 
-    def _acknowledging(self, message: pb.ToWorker) -> pb.ToWorker:
+    def _with_acknowledgment(self, message: pb.ToWorker) -> pb.ToWorker:
         message.heard = self.session.received
         return message

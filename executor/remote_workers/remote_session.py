@@ -23,8 +23,8 @@ GIVE_UP_S = 10.0
 
 
 class SessionState(StrEnum):
-    HERE = "here"  # connected
-    AWAY = "away"  # disconnected, but may resume
+    CONNECTED = "connected"
+    DISCONNECTED = "disconnected"  # but may still resume
     GONE = "gone"
 
 
@@ -34,15 +34,15 @@ class RemoteSession:
     Attributes:
         return_s: How long the worker may stay disconnected.
         received: The serial number of the last result message.
-        strange: The number of results for tasks that were not open: late, duplicated or never sent.
+        unexpected_results: The number of results for tasks that were not open: late, duplicated or never sent.
         given_up: Tasks that the node no longer waits for, and whose end the worker has not reported.
     """
 
     def __init__(self, slots: int, now: float, return_s: float = RETURN_S) -> None:
         self.slots, self.return_s = slots, return_s
-        self.state = SessionState.HERE
+        self.state = SessionState.CONNECTED
         self.received = 0
-        self.strange = 0
+        self.unexpected_results = 0
         self.given_up: set[int] = set()
         self._open: dict[int, float | None] = {}  # task number -> timeout, in the order sent
         self._since_s: dict[int, float] = {}  # task number -> when it was first seen running
@@ -60,7 +60,7 @@ class RemoteSession:
         The start time is that of the first call that finds the task running. The list is empty while the worker is
         disconnected, because that time says nothing about its tasks.
         """
-        if self.state is not SessionState.HERE:
+        if self.state is not SessionState.CONNECTED:
             return []
         oldest = list(islice(self._open, self.slots))
         self._since_s = {number: self._since_s.get(number, now) for number in oldest}
@@ -99,7 +99,7 @@ class RemoteSession:
 
     # Messages from the worker.
 
-    def spoke(self, now: float) -> None:
+    def message_arrived(self, now: float) -> None:
         """Record that a message arrived."""
         self._last_s = now
 
@@ -108,33 +108,33 @@ class RemoteSession:
 
         A message whose serial number has already been received is ignored.
         """
-        counted: list[ResultRow] = []
+        results: list[ResultRow] = []
         stopped: list[int] = []
         if serial <= self.received:
-            return counted, stopped
+            return results, stopped
         self.received = serial
         for row in rows:
             number: int = row[0]
             if self._close(number):
-                counted.append(row)
+                results.append(row)
             elif number in self.given_up:
                 self.given_up.discard(number)
                 stopped.append(number)
             else:
-                self.strange += 1
-        return counted, stopped
+                self.unexpected_results += 1
+        return results, stopped
 
     # Streams.
 
-    def broke(self, now: float) -> None:
+    def disconnected(self, now: float) -> None:
         """Record that the stream has ended."""
-        if self.state is SessionState.HERE:
-            self.state, self._last_s = SessionState.AWAY, now
+        if self.state is SessionState.CONNECTED:
+            self.state, self._last_s = SessionState.DISCONNECTED, now
 
-    def came_back(self, numbers: Iterable[int], now: float) -> list[int]:
+    def resume(self, numbers: Iterable[int], now: float) -> list[int]:
         """Resume the session. Close and return the open tasks that are not in `numbers`, as they never arrived."""
         assert self.state is not SessionState.GONE, "a worker that was given up came back"
-        self.state, self._last_s = SessionState.HERE, now
+        self.state, self._last_s = SessionState.CONNECTED, now
         known = set(numbers)
         missing = [number for number in self._open if number not in known]
         for number in missing:
@@ -142,11 +142,11 @@ class RemoteSession:
         self.given_up &= known
         return missing
 
-    def looked(self, now: float) -> SessionState:
-        """Update and return the state. A silent worker becomes `AWAY`, and after `return_s` more, `GONE`."""
-        if self.state is SessionState.HERE and now - self._last_s > SILENCE_S:
-            self.state, self._last_s = SessionState.AWAY, now
-        elif self.state is SessionState.AWAY and now - self._last_s > self.return_s:
+    def update_state(self, now: float) -> SessionState:
+        """Apply the timeouts and return the state. Silence leads to `DISCONNECTED`, and `return_s` later to `GONE`."""
+        if self.state is SessionState.CONNECTED and now - self._last_s > SILENCE_S:
+            self.state, self._last_s = SessionState.DISCONNECTED, now
+        elif self.state is SessionState.DISCONNECTED and now - self._last_s > self.return_s:
             self.state = SessionState.GONE
         return self.state
 

@@ -50,7 +50,7 @@ class RemoteWorkers:
         self._scheduler, self._dispatch, self._supervisor = scheduler, dispatch, supervisor
         self._runners: dict[str, RemoteRunner] = {}  # by token
         self._runner_of: dict[WorkerStream, RemoteRunner] = {}  # until the stream ends
-        self._left: set[Source] = set()  # sources that have lost a worker and may now be empty
+        self._possibly_empty_sources: set[Source] = set()  # sources that have lost a worker and may now be empty
 
     def join(self, hello: pb.WorkerHello, stream: WorkerStream, now: float) -> None:
         """Add a new worker or resume a known one. Raises `HandlerError` if the hello is invalid."""
@@ -72,10 +72,10 @@ class RemoteWorkers:
             self._dispatch.receive(runner, WorkerReady(handlers=handlers), now)
             runner.welcome(now, is_resumed=False)
         else:
-            runner.came_back(hello.numbers, stream, now)
+            runner.resume(hello.numbers, stream, now)
             self._scheduler.resized(runner.number, runner.slots)
         self._runner_of[stream] = runner
-        self._pass_on(runner)
+        self._forward_messages(runner)
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_ends`."""
@@ -84,38 +84,38 @@ class RemoteWorkers:
             runner.receive(message, rows, now)
             if runner.is_leaving:
                 self._scheduler.retire(runner.number, "the worker is shutting down", now)
-            self._pass_on(runner)
+            self._forward_messages(runner)
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
         stream.close("the stream has ended")
         runner = self._runner_of.pop(stream, None)
         if runner is not None:
             runner.stream_ended(stream, now)
-            self._follow(runner, now)
+            self._apply_session_state(runner, now)
 
     def look(self, now: float) -> None:
         """Release sources that have no workers left, and check the timeouts of each worker."""
-        for source in [source for source in self._left if not self._has_runner(source)]:
-            self._left.discard(source)
+        for source in [source for source in self._possibly_empty_sources if not self._has_runner(source)]:
+            self._possibly_empty_sources.discard(source)
             self._sources.emptied(source, now)
         for runner in tuple(self._runners.values()):
-            runner.look(now)
-            self._follow(runner, now)
+            runner.check_timeouts(now)
+            self._apply_session_state(runner, now)
 
     def _has_runner(self, source: Source) -> bool:
         return any(runner.source == source for runner in self._supervisor.runners.values())
 
-    def _follow(self, runner: RemoteRunner, now: float) -> None:
+    def _apply_session_state(self, runner: RemoteRunner, now: float) -> None:
         """Apply the state of the runner's session to the scheduler and the supervisor."""
         match runner.session.state:
-            case SessionState.AWAY:
+            case SessionState.DISCONNECTED:
                 self._scheduler.resized(runner.number, 0)
             case SessionState.GONE if self._runners.pop(runner.token, None) is not None:
                 self._supervisor.leave(runner, now)
-                self._left.add(runner.source)
-        self._pass_on(runner)
+                self._possibly_empty_sources.add(runner.source)
+        self._forward_messages(runner)
 
-    def _pass_on(self, runner: RemoteRunner) -> None:
+    def _forward_messages(self, runner: RemoteRunner) -> None:
         self._supervisor.receive(runner, runner.received)
         runner.received.clear()
 
@@ -142,15 +142,15 @@ class OwnerThreadPortal:
         """Add the worker. Raises `HandlerError` for an invalid hello, or `ExecutorError` if the worker may retry."""
         self._intake.call(lambda: self._workers.join(hello, stream, time.monotonic()))
 
-    def receive(self, stream: WorkerStream, message: pb.FromWorker, received: threading.Semaphore) -> None:
-        """Queue a message for the owner thread, which releases `received` when it takes the message.
+    def receive(self, stream: WorkerStream, message: pb.FromWorker, queue_capacity: threading.Semaphore) -> None:
+        """Queue a message for the owner thread, which releases `queue_capacity` when it takes the message.
 
         Raises `ExecutorError` if the executor has stopped.
         """
         rows = read_ends(message.ended.tasks)  # converted here to keep the work off the owner thread
 
         def receive() -> None:
-            received.release()
+            queue_capacity.release()
             self._workers.receive(stream, message, rows, time.monotonic())
 
         self._intake.post(receive)

@@ -25,26 +25,26 @@ class RenewedCredentials:
     """
 
     def __init__(self, ca: Path, certificate: Path, key: Path, *, asks: bool) -> None:
-        self._files, self._asks = (ca, certificate, key), asks
+        self._files, self._requires_certificate = (ca, certificate, key), asks
         self._lock = threading.Lock()
-        self._seen = self._contents()
-        self._first = self._configuration()
+        self._last_contents = self._contents()
+        self._initial = self._configuration()
 
     def credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
-            self._first,
-            self._renewed,  # type: ignore[arg-type]  # its stubs do not know that it may return None
-            require_client_authentication=self._asks,
+            self._initial,
+            self._reload,  # type: ignore[arg-type]  # its stubs do not know that it may return None
+            require_client_authentication=self._requires_certificate,
         )
 
-    def _renewed(self) -> grpc.ServerCertificateConfiguration | None:
+    def _reload(self) -> grpc.ServerCertificateConfiguration | None:
         """Return the new configuration, or `None` to keep the current one. Called on gRPC's threads."""
         with self._lock:
             try:
                 contents = self._contents()
-                if contents == self._seen:
+                if contents == self._last_contents:
                     return None
-                self._seen = contents
+                self._last_contents = contents
                 renewed = self._configuration()
             except ExecutorError as error:
                 _log.warning("certificate_not_renewed: %s; the previous certificate stays in use", error)
@@ -54,11 +54,13 @@ class RenewedCredentials:
 
     def _configuration(self) -> grpc.ServerCertificateConfiguration:
         """Build a configuration from validated contents only, because gRPC aborts the process on a mismatched key."""
-        ca, certificate, key = self._seen
+        ca, certificate, key = self._last_contents
         context_of(*self._files)
-        if self._contents() != self._seen:
+        if self._contents() != self._last_contents:
             raise ExecutorError(f"{self._files[1]} is being replaced")
-        return grpc.ssl_server_certificate_configuration([(key, certificate)], ca if self._asks else None)
+        return grpc.ssl_server_certificate_configuration(
+            [(key, certificate)], ca if self._requires_certificate else None
+        )
 
     def _contents(self) -> tuple[bytes, ...]:
         try:

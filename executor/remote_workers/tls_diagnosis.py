@@ -13,7 +13,7 @@ from typing import Final
 
 from quorate.executor.errors import ExecutorError
 
-WITHIN_S: Final = 5.0
+CONNECT_TIMEOUT_S: Final = 5.0
 
 
 def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
@@ -40,15 +40,15 @@ def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> s
     return context
 
 
-def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) -> str | None:
+def diagnose_tls(node: str, context: ssl.SSLContext, *, has_certificate: bool) -> str | None:
     """Describe the TLS problem with `node` (`host:port`). Return `None` if there is none or it is unreachable."""
     host, _, port = node.rpartition(":")
     host = host.strip("[]")
     is_plain = context.verify_mode is ssl.CERT_NONE
     try:
-        with socket.create_connection((host, int(port)), WITHIN_S) as raw:
+        with socket.create_connection((host, int(port)), CONNECT_TIMEOUT_S) as raw:
             try:
-                link = context.wrap_socket(raw, server_hostname=host)
+                connection = context.wrap_socket(raw, server_hostname=host)
             except ssl.SSLCertVerificationError as error:
                 return f"the node's certificate could not be verified: {error.verify_message}"
             except ssl.SSLEOFError:  # a proxy whose node is down
@@ -56,28 +56,28 @@ def tls_trouble(node: str, context: ssl.SSLContext, *, has_certificate: bool) ->
             except ssl.SSLError as error:
                 why = f"the node did not complete a TLS handshake ({error.reason}); check that it has certificates"
                 return None if is_plain else why
-            with link:
+            with connection:
                 if is_plain:
                     return "the node requires TLS; specify the cluster's ca.crt"
-                return None if _is_welcome(link) else _unwelcome(has_certificate=has_certificate)
+                return None if _is_accepted(connection) else _rejection_reason(has_certificate=has_certificate)
     except (OSError, ValueError):
         return None
 
 
-def _is_welcome(link: ssl.SSLSocket) -> bool:
+def _is_accepted(connection: ssl.SSLSocket) -> bool:
     """Return whether the node accepted the client, in which case it sends its HTTP/2 settings.
 
     In TLS 1.3, the client completes its handshake before the server verifies the client's certificate.
     """
     try:
-        return bool(link.recv(1))
+        return bool(connection.recv(1))
     except TimeoutError:
         return True
     except OSError:  # includes TLS alerts
         return False
 
 
-def _unwelcome(*, has_certificate: bool) -> str:
+def _rejection_reason(*, has_certificate: bool) -> str:
     if has_certificate:
         return (
             "the node rejected the worker's certificate, which has expired or was issued by another certificate "

@@ -45,7 +45,7 @@ _STATUSES = {
     pb.TaskEnd.LOST: Status.LOST.value,
     pb.TaskEnd.EXPIRED: Status.EXPIRED.value,
 }
-_ENDS = {Status(value): number for number, value in _STATUSES.items()} | {
+_WIRE_STATUSES = {Status(value): number for number, value in _STATUSES.items()} | {
     Status.RETURNED: pb.TaskEnd.RETURNED,
     Status.UNKNOWN_HANDLER: pb.TaskEnd.FAILED,
 }
@@ -62,8 +62,8 @@ def read_handlers(hello: pb.WorkerHello) -> tuple[Handler, ...]:
         raise HandlerError(f"the worker has {hello.slots} slots; expected 1 to {SLOTS_MAX}")
     handlers = tuple(map(_read_handler, hello.handlers))
     names = [handler.name for handler in handlers]
-    if twice := sorted({name for name in names if names.count(name) > 1}):
-        raise HandlerError(f"the worker declares {', '.join(map(repr, twice))} twice")
+    if duplicates := sorted({name for name in names if names.count(name) > 1}):
+        raise HandlerError(f"the worker declares {', '.join(map(repr, duplicates))} twice")
     return handlers
 
 
@@ -153,9 +153,12 @@ def _retry_rule(error: str, rule: Retry | None) -> pb.RetryRule:
 
 
 def run_message(
-    first: int, tasks: Sequence[Task], timeouts_s: Sequence[float | None], beat_came_s: float = 0.0
+    first: int, tasks: Sequence[Task], timeouts_s: Sequence[float | None], heartbeat_arrived_s: float = 0.0
 ) -> pb.ToWorker:
-    """Build a batch of tasks numbered from `first`. `beat_came_s` is the Unix time of the worker's last heartbeat."""
+    """Build a batch of tasks numbered from `first`.
+
+    `heartbeat_arrived_s` is the Unix time of the worker's last heartbeat, from which expiry times are counted.
+    """
     message = pb.ToWorker()
     add = message.run.tasks.add
     for number, (task, timeout_s) in enumerate(zip(tasks, timeouts_s, strict=True), first):
@@ -171,16 +174,16 @@ def run_message(
         if task.lease:
             run.lease = task.lease
         if task.expires_ms:
-            run.expires_in_s = task.expires_ms / 1000 - beat_came_s
+            run.expires_in_s = task.expires_ms / 1000 - heartbeat_arrived_s
         if task.metadata:
             run.metadata = task.metadata
         if task.answered:
             run.answered = task.answered
         if task.trace:
             run.trace = task.trace
-        asked = checked_handler(handler)
-        if asked is not None:
-            run.handler, run.is_question = asked, True
+        checked_name = checked_handler(handler)
+        if checked_name is not None:
+            run.handler, run.is_question = checked_name, True
     return message
 
 
@@ -233,7 +236,7 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
     """Group rows into the messages of a worker process: plain successes, recalled tasks, and all other results."""
     done: list[object] = []
     samples: list[object] = []
-    back: list[object] = []
+    returned: list[object] = []
     others: list[ResultRow] = []
     for row in rows:
         number, status, result, _, _, sample, output, _ = row
@@ -242,7 +245,7 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
             if sample is not None:
                 samples.append([number, *sample])
         elif status == "returned" and number in recalled:
-            back.append(number)
+            returned.append(number)
         else:
             others.append(row)
     messages: list[Message] = []
@@ -250,14 +253,14 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
         messages.append(["done", done, samples])
     if others:
         messages.append(["ended", others])
-    if back:
-        messages.append(["recalled", back])
+    if returned:
+        messages.append(["recalled", returned])
     return messages
 
 
 def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
     """Convert an outcome from a Python worker's executor to its message."""
-    end = pb.TaskEnd(number=number, status=_ENDS[outcome.status])
+    end = pb.TaskEnd(number=number, status=_WIRE_STATUSES[outcome.status])
     if outcome.wall_s:
         end.wall_s, end.cpu_s = outcome.wall_s, outcome.cpu_s
     if outcome.result is not None:

@@ -15,21 +15,21 @@ MakeMessage = Callable[[], pb.ToWorker]
 
 
 class WorkerStream:
-    """A stream to a worker. Once it is closed, new messages in both directions are dropped; `farewell` says why."""
+    """A stream to a worker. Once it is closed, new messages in both directions are dropped; `close_reason` says why."""
 
     def __init__(self) -> None:
         self.is_open = True
-        self.farewell = ""
+        self.close_reason = ""
         self._queue: SimpleQueue[MakeMessage | None] = SimpleQueue()
 
     def put(self, make: MakeMessage) -> None:
         if self.is_open:
             self._queue.put(make)
 
-    def close(self, farewell: str) -> None:
+    def close(self, close_reason: str) -> None:
         """Close the stream after the queued messages. Only the first call has an effect."""
         if self.is_open:
-            self.is_open, self.farewell = False, farewell
+            self.is_open, self.close_reason = False, close_reason
             self._queue.put(None)
 
     def messages(self) -> Iterator[pb.ToWorker]:

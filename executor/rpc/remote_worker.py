@@ -118,7 +118,7 @@ class RemoteWorker:
         self._call: Any = None
         self._was_accepted = False
         self._stopping = threading.Event()
-        self._over = threading.Event()
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="remote-worker", daemon=True)
 
     def start(self) -> None:
@@ -147,9 +147,9 @@ class RemoteWorker:
         with self._changed:
             self._session.leave()
             self._changed.notify_all()
-        if self._thread.ident is not None and not self._over.wait(grace_s):
-            self._hang_up()
-            self._over.wait(1.0)
+        if self._thread.ident is not None and not self._stopped.wait(grace_s):
+            self._cancel_stream()
+            self._stopped.wait(1.0)
         self._executor.stop(0.0)
 
     def wait(self, timeout_s: float | None = None) -> bool:
@@ -164,7 +164,7 @@ class RemoteWorker:
         Raises:
             ExecutorError: The node rejected the worker, or the worker failed. The message is the same as `failure`.
         """
-        has_ended = self._over.wait(timeout_s)
+        has_ended = self._stopped.wait(timeout_s)
         if self.failure is not None:
             raise ExecutorError(self.failure)
         return has_ended
@@ -185,9 +185,9 @@ class RemoteWorker:
             self._session.ended(outcomes)
             self._changed.notify_all()
 
-    def _on_progress(self, news: list[Progress]) -> None:
+    def _on_progress(self, reports: list[Progress]) -> None:
         with self._changed:
-            self._session.progressed(news)
+            self._session.progressed(reports)
             self._changed.notify_all()
 
     # Connecting and reading.
@@ -196,16 +196,16 @@ class RemoteWorker:
         try:
             wait_s = RECONNECT_S[0]
             while self.failure is None and not self._stopping.is_set():
-                began_s = time.monotonic()
+                started_s = time.monotonic()
                 channel = (
                     grpc.insecure_channel(self._node, options=OPTIONS)
-                    if (credentials := self._renewed()) is None
+                    if (credentials := self._reload_credentials()) is None
                     else grpc.secure_channel(self._node, credentials, options=OPTIONS)
                 )
                 with channel:
-                    self._converse(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
-                lived_long = time.monotonic() - began_s > RECONNECT_S[1]
-                wait_s = RECONNECT_S[0] if lived_long else min(wait_s * 2, RECONNECT_S[1])
+                    self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
+                was_stable = time.monotonic() - started_s > RECONNECT_S[1]
+                wait_s = RECONNECT_S[0] if was_stable else min(wait_s * 2, RECONNECT_S[1])
                 self._stopping.wait(random.uniform(0.5, 1.0) * wait_s)
         except ExecutorStopped:
             pass  # `stop` stopped the executor without waiting for this thread
@@ -213,15 +213,15 @@ class RemoteWorker:
             _log.exception("the remote worker is stopping after an unexpected error")
             self.failure = f"the remote worker failed: {error!r}"
         finally:
-            self._over.set()
+            self._stopped.set()
 
-    def _renewed(self) -> grpc.ChannelCredentials | None:
+    def _reload_credentials(self) -> grpc.ChannelCredentials | None:
         """Reload the credentials. If the files are unusable, as during a renewal, keep the previous ones."""
         with contextlib.suppress(ExecutorError):
             self._credentials = self._access.client()
         return self._credentials
 
-    def _converse(self, stub: Any) -> None:
+    def _serve_stream(self, stub: Any) -> None:
         """Open a stream and handle its messages until it ends."""
         with self._changed:
             self._stream += 1
@@ -234,10 +234,10 @@ class RemoteWorker:
                 self._receive(message)
         except grpc.RpcError as error:
             why, is_refused = error.details(), error.code() in REFUSALS
-            if not (has_received or is_refused) and (trouble := self._access.trouble_with(self._node)):
+            if not (has_received or is_refused) and (tls_problem := self._access.trouble_with(self._node)):
                 # A worker that was accepted before keeps retrying, because a proxy whose node is down closes the
                 # connection in the same way.
-                why, is_refused = trouble, not self._was_accepted
+                why, is_refused = tls_problem, not self._was_accepted
             if is_refused:
                 self.failure = f"cannot join node {self._node}: {why}"
             elif not self._stopping.is_set():
@@ -247,7 +247,7 @@ class RemoteWorker:
                 self._stream += 1  # ends this stream's writer
                 self._changed.notify_all()
 
-    def _hang_up(self) -> None:
+    def _cancel_stream(self) -> None:
         call = self._call
         if call is not None:
             call.cancel()

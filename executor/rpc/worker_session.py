@@ -1,7 +1,8 @@
 """The state machine for a remote worker's side of a session: its tasks, and which messages to send when.
 
-Each stream starts with a hello. After the welcome, unacknowledged results are resent. If the node no longer knows the
-session, its tasks are dropped, because the node has already reassigned them.
+A session outlasts the gRPC streams that carry it. On each new stream, the worker sends a hello and the node answers
+with a welcome. The worker then resends its unacknowledged results. If the node no longer knows the session, its tasks
+are dropped, because the node has already reassigned them. `RemoteWorker` does the I/O and follows the instructions.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
 from quorate.executor.task import Outcome, Progress, Task
 
 BEAT_EVERY_S = 1.0
-ENDS_MAX = 1_000  # results per message
-ENDS_BYTES = 4_000_000  # result bytes per message; the node accepts 16 MiB
-END_BYTES = 20_000  # rough bound on the error, traceback and output of one result
+MESSAGE_RESULTS_MAX = 1_000  # results per message
+MESSAGE_RESULT_BYTES = 4_000_000  # result bytes per message; the node accepts 16 MiB
+RESULT_OVERHEAD_BYTES = 20_000  # rough bound on the error, traceback and output of one result
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,23 +69,23 @@ class WorkerSession:
         self._seq = 0
         self._numbers: dict[int, int] = {}  # seq -> number
         self._seqs: dict[int, int] = {}  # number -> seq
-        self._ends: list[pb.TaskEnd] = []
+        self._unsent_results: list[pb.TaskEnd] = []
         self._progress: dict[int, Progress] = {}  # the latest report, by task number
-        self._again: list[pb.TasksEnded] = []
+        self._to_resend: list[pb.TasksEnded] = []
         self._beats: dict[int, float] = {}  # heartbeats of this stream: number -> when it was sent
         self._acknowledged_s = 0.0  # when the last acknowledged heartbeat was sent
-        self._beat, self._beat_s = 0, 0.0
-        self._is_leaving = self._has_said_so = False
-        self._is_welcome = self._is_drained = False
+        self._beat, self._next_beat_s = 0, 0.0
+        self._is_leaving = self._is_leaving_sent = False
+        self._has_welcome = self._is_drained = False
 
     # The stream.
 
     def connected(self, handlers: Iterable[Handler], now: float) -> pb.FromWorker:
         """Reset the state for a new stream and return its hello."""
         self._beats = {0: now}
-        self._acknowledged_s = self._beat_s = now
+        self._acknowledged_s = self._next_beat_s = now
         self._beat = 0
-        self._has_said_so = self._is_welcome = self._is_drained = False
+        self._is_leaving_sent = self._has_welcome = self._is_drained = False
         hello = pb.WorkerHello(
             protocol=PROTOCOL,
             name=self._name,
@@ -102,14 +103,14 @@ class WorkerSession:
             case "run":
                 return self._run(message.run.tasks, epoch_s)
             case "welcome":
-                self._is_welcome = True
+                self._has_welcome = True
                 if not message.welcome.is_resumed:
-                    return self._begin(message.welcome.session)
-                self._again = self._results.messages()
+                    return self._start_session(message.welcome.session)
+                self._to_resend = self._results.messages()
             case "cancel":
-                return InterruptTasks(seqs=self._known(message.cancel.numbers))
+                return InterruptTasks(seqs=self._seqs_of(message.cancel.numbers))
             case "recall":
-                return ReturnTasks(seqs=self._known(message.recall.numbers))
+                return ReturnTasks(seqs=self._seqs_of(message.recall.numbers))
             case "beat":
                 sent_s = self._beats.get(message.beat.number)
                 for number in [number for number in self._beats if number < message.beat.number]:
@@ -123,15 +124,15 @@ class WorkerSession:
                         return HoldLease(lease=message.beat.lease, until_s=until_s)
             case "drain":
                 self._is_drained = True
-                self._beat_s = 0.0  # send a heartbeat now, because its reply acknowledges the results
+                self._next_beat_s = 0.0  # send a heartbeat now, because its reply acknowledges the results
         return None
 
-    def _begin(self, session: str) -> InterruptTasks:
+    def _start_session(self, session: str) -> InterruptTasks:
         """Start a new session and interrupt all tasks of the old one, which the node has forgotten."""
         dropped = list(self._numbers)
         self._results.begin(session)
-        for kept in (self._numbers, self._seqs, self._ends, self._progress, self._again):
-            kept.clear()
+        for collection in (self._numbers, self._seqs, self._unsent_results, self._progress, self._to_resend):
+            collection.clear()
         return InterruptTasks(seqs=dropped)
 
     def _run(self, runs: Sequence[pb.TaskRun], epoch_s: float) -> RunTasks:
@@ -160,7 +161,7 @@ class WorkerSession:
             (checks if run.is_question else tasks).append(task)
         return RunTasks(tasks=tasks, checks=checks)
 
-    def _known(self, numbers: Iterable[int]) -> list[int]:
+    def _seqs_of(self, numbers: Iterable[int]) -> list[int]:
         return [self._seqs[number] for number in numbers if number in self._seqs]
 
     def leave(self) -> None:
@@ -170,7 +171,7 @@ class WorkerSession:
     @property
     def is_over(self) -> bool:
         """Whether the worker is drained and all results are acknowledged, so that the stream can be closed."""
-        return self._is_drained and not self._ends and self._results.is_empty
+        return self._is_drained and not self._unsent_results and self._results.is_empty
 
     # Tasks.
 
@@ -180,10 +181,10 @@ class WorkerSession:
             if number is not None:  # otherwise it belongs to an old session
                 del self._seqs[number]
                 self._progress.pop(number, None)
-                self._ends.append(end_message(number, outcome))
+                self._unsent_results.append(end_message(number, outcome))
 
-    def progressed(self, news: Iterable[Progress]) -> None:
-        for each in news:
+    def progressed(self, reports: Iterable[Progress]) -> None:
+        for each in reports:
             number = self._numbers.get(each.seq)
             if number is not None:
                 self._progress[number] = each
@@ -192,41 +193,46 @@ class WorkerSession:
 
     def messages(self, now: float) -> list[pb.FromWorker]:
         """Return the messages to send now."""
-        messages = self._news() if self._is_welcome else []
-        if now >= self._beat_s or (messages and self._is_drained):
-            self._beat_s = now + BEAT_EVERY_S
+        messages = self._pending_messages() if self._has_welcome else []
+        if now >= self._next_beat_s or (messages and self._is_drained):
+            self._next_beat_s = now + BEAT_EVERY_S
             self._beat += 1
             self._beats[self._beat] = now
             messages.append(pb.FromWorker(beat=pb.WorkerBeat(number=self._beat)))
         return messages
 
-    def _news(self) -> list[pb.FromWorker]:
-        messages = [pb.FromWorker(ended=ended) for ended in self._again]
-        self._again = []
-        while self._ends:
-            messages.append(pb.FromWorker(ended=self._results.ended(self._next_ends())))
-        for number, news in self._progress.items():
-            progress = pb.TaskProgress(number=number, done=news.done, total=news.total, note=news.note)
+    def _pending_messages(self) -> list[pb.FromWorker]:
+        messages = [pb.FromWorker(ended=ended) for ended in self._to_resend]
+        self._to_resend = []
+        while self._unsent_results:
+            messages.append(pb.FromWorker(ended=self._results.ended(self._take_results())))
+        for number, report in self._progress.items():
+            progress = pb.TaskProgress(number=number, done=report.done, total=report.total, note=report.note)
             messages.append(pb.FromWorker(progress=progress))
         self._progress.clear()
-        if self._is_leaving and not self._has_said_so:
-            self._has_said_so = True
+        if self._is_leaving and not self._is_leaving_sent:
+            self._is_leaving_sent = True
             messages.append(pb.FromWorker(leaving=pb.Leaving()))
         return messages
 
-    def _next_ends(self) -> list[pb.TaskEnd]:
+    def _take_results(self) -> list[pb.TaskEnd]:
         size_bytes = count = 0
-        for end in self._ends[:ENDS_MAX]:
-            size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + END_BYTES
+        for end in self._unsent_results[:MESSAGE_RESULTS_MAX]:
+            size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + RESULT_OVERHEAD_BYTES
             count += 1
-            if size_bytes > ENDS_BYTES:
+            if size_bytes > MESSAGE_RESULT_BYTES:
                 break
-        ends, self._ends = self._ends[:count], self._ends[count:]
+        ends, self._unsent_results = self._unsent_results[:count], self._unsent_results[count:]
         return ends
 
     def wait_s(self, now: float) -> float:
         """Return the seconds until the next message is due, unless another event happens first."""
-        has_news = self._again or self._ends or self._progress or (self._is_leaving and not self._has_said_so)
-        if has_news and self._is_welcome:
+        has_pending = (
+            self._to_resend
+            or self._unsent_results
+            or self._progress
+            or (self._is_leaving and not self._is_leaving_sent)
+        )
+        if has_pending and self._has_welcome:
             return 0.0
-        return max(0.0, self._beat_s - now)
+        return max(0.0, self._next_beat_s - now)

@@ -1,4 +1,4 @@
-"""A non-blocking, buffered socket that carries frames (shell)."""
+"""A non-blocking, buffered socket that carries frames (`ipc/frames.py`) between the node and a worker process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Starts the fork server, requests worker processes from it, and receives their starts and exits (shell).
+"""Starts the fork server, requests worker processes from it, and receives their starts and exits.
 
 Used by the owner thread only. Only `close` blocks: for up to `CLOSE_S`, and as long again if it must kill the server.
 """
@@ -50,7 +50,7 @@ class Oversized:
     used_bytes: int
 
 
-News = Forked | NotForked | ExitCode | Oversized
+ForkServerEvent = Forked | NotForked | ExitCode | Oversized
 
 
 class ForkServerClient:
@@ -60,12 +60,12 @@ class ForkServerClient:
     """
 
     def __init__(self, memory_bytes_max: int = 0) -> None:
-        self.socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self.socket, server_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.socket.setblocking(False)
         # Runners use exactly the node's module search path (hence -P), in which "" means the working directory.
         # Programs that handlers start get the node's original PYTHONPATH.
         path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
-        given = os.environ.get("PYTHONPATH")
+        original_path = os.environ.get("PYTHONPATH")
         try:
             if memory_bytes_max:
                 send(self.socket, ["memory", memory_bytes_max])
@@ -75,10 +75,10 @@ class ForkServerClient:
                     "-P",
                     "-m",
                     "quorate.executor.worker_process.fork_server",
-                    str(theirs.fileno()),
-                    *([] if given is None else [given]),
+                    str(server_end.fileno()),
+                    *([] if original_path is None else [original_path]),
                 ],
-                pass_fds=(theirs.fileno(),),
+                pass_fds=(server_end.fileno(),),
                 stdin=subprocess.DEVNULL,
                 env={**os.environ, "PYTHONPATH": path},
             )
@@ -86,7 +86,7 @@ class ForkServerClient:
             self.socket.close()
             raise
         finally:
-            theirs.close()
+            server_end.close()
 
     @property
     def pid(self) -> int:
@@ -99,32 +99,32 @@ class ForkServerClient:
     def last_will(self, argv: Sequence[str]) -> None:
         """Set the command that the fork server executes once this process and all runners have exited.
 
-        An empty `argv` clears it. Raises the same errors as `ask`.
+        An empty `argv` clears this *last will*. Raises the same errors as `ask`.
         """
         send(self.socket, ["will", list(argv), os.getpid()])
 
-    def receive(self) -> tuple[list[News], bool]:
+    def receive(self) -> tuple[list[ForkServerEvent], bool]:
         """Return the pending messages, and whether the fork server is still alive."""
-        news: list[News] = []
+        events: list[ForkServerEvent] = []
         while True:
             try:
                 received = receive(self.socket)
             except BlockingIOError:
-                return news, True
+                return events, True
             if received is None:
-                return news, False
+                return events, False
             match received:
                 case ["forked", int(number), int(pid)], [*pidfds]:
-                    news.append(Forked(number=number, pid=pid, pidfd=pidfds[0] if pidfds else -1))
+                    events.append(Forked(number=number, pid=pid, pidfd=pidfds[0] if pidfds else -1))
                 case ["failed", int(number), str(why)], []:
-                    news.append(NotForked(number=number, why=why))
+                    events.append(NotForked(number=number, why=why))
                 case ["ended", int(number), int(code)], []:
-                    news.append(ExitCode(number=number, code=code))
+                    events.append(ExitCode(number=number, code=code))
                 case ["oversized", int(number), int(used_bytes)], []:
-                    news.append(Oversized(number=number, used_bytes=used_bytes))
+                    events.append(Oversized(number=number, used_bytes=used_bytes))
 
     def close(self) -> None:
-        """Clear the last will and stop the fork server, which kills any remaining runners."""
+        """Clear the `last_will` command and stop the fork server, which kills any remaining runners."""
         try:
             self.last_will(())
         except (OSError, FrameError):

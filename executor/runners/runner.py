@@ -1,4 +1,8 @@
-"""The owner thread's interface to a runner (shell)."""
+"""The interface through which the executor controls a runner: a local worker process or a remote worker.
+
+Only the executor's main loop, the owner thread, uses it. Each runner's tasks are numbered in the order in which they
+are sent, and all later messages refer to a task by that number.
+"""
 
 from __future__ import annotations
 

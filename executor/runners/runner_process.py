@@ -1,4 +1,4 @@
-"""The node's handle for one worker process: its sockets, slot table and pidfd (shell).
+"""The node's handle for one worker process: its sockets, slot table and pidfd.
 
 Used by the owner thread only, and never blocks. Only the pidfd reliably signals the exit, because a handler may close a
 socket or keep it open in a forked child. Until the fork server reports the pid, closing the sockets is the only way to
@@ -21,7 +21,7 @@ from quorate.executor.ipc.worker_spec import fork_request
 from quorate.executor.runners.channel import Channel
 from quorate.executor.runners.fork_server_client import Forked, ForkServerClient
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import LEASE_OUTLIVED, KillReason, verdicts_on
+from quorate.executor.runners.verdicts import LEASE_EXPIRED, KillReason, verdicts_on
 from quorate.executor.system.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.task import Form, LogForm, Status, Task
 
@@ -37,7 +37,7 @@ class RunnerProcess(Runner):
         self.form, self._log = form, log
         self.pidfd = -1
         self.cause = ""
-        self._theirs: list[socket.socket] = []
+        self._child_sockets: list[socket.socket] = []
         self._slots_fd = memory_file("quorate-slots")
         try:
             os.ftruncate(self._slots_fd, TABLE_BYTES)
@@ -46,22 +46,22 @@ class RunnerProcess(Runner):
         except BaseException:
             os.close(self._slots_fd)
             raise
-        self.data, self.control = (Channel(ours) for ours, _ in pairs)
+        self.data, self.control = (Channel(node_end) for node_end, _ in pairs)
         self.channels = self.data, self.control
-        self._theirs = [theirs for _, theirs in pairs]
+        self._child_sockets = [child_end for _, child_end in pairs]
 
     def ask_for_fork(self, server: ForkServerClient) -> None:
         """Request the fork, or raise `OSError`. While `pid` is 0, this may be repeated with another fork server."""
         request = fork_request(self.number, self.form, self.slots, self.source, self._log)
-        server.ask(request, [*(end.fileno() for end in self._theirs), self._slots_fd])
+        server.ask(request, [*(end.fileno() for end in self._child_sockets), self._slots_fd])
 
-    def forked(self, news: Forked) -> None:
+    def forked(self, event: Forked) -> None:
         """Record the new process. If no pidfd can be opened to detect its exit, kill it and raise `OSError`."""
-        self.pid = news.pid
+        self.pid = event.pid
         self.name = f"the worker process {self.pid}"
-        self._close_theirs()  # frees descriptors for the pidfd
+        self._close_child_descriptors()  # frees descriptors for the pidfd
         try:
-            self.pidfd = news.pidfd if news.pidfd >= 0 else pidfd_open(self.pid)
+            self.pidfd = event.pidfd if event.pidfd >= 0 else pidfd_open(self.pid)
         except OSError:
             kill_process(self.pid, self.pidfd)
             raise
@@ -130,9 +130,9 @@ class RunnerProcess(Runner):
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         running = {number for number, _ in self.running()}
-        if self.killed is None and self.table.is_outlived:
-            self.killed = LEASE_OUTLIVED
-        return verdicts_on(unanswered, begun=self.table.begun, running=running, killed=self.killed)
+        if self.killed is None and self.table.was_killed_for_lease:
+            self.killed = LEASE_EXPIRED
+        return verdicts_on(unanswered, last_started=self.table.last_started, running=running, killed=self.killed)
 
     @property
     def how_it_ended(self) -> str:
@@ -147,17 +147,17 @@ class RunnerProcess(Runner):
         except ValueError:
             return f"signal {-self.code}"
 
-    def _close_theirs(self) -> None:
-        for end in self._theirs:
+    def _close_child_descriptors(self) -> None:
+        for end in self._child_sockets:
             end.close()
-        self._theirs = []
+        self._child_sockets = []
         if self._slots_fd >= 0:
             os.close(self._slots_fd)
             self._slots_fd = -1
 
     def close(self) -> None:
         """Close all descriptors. A process that is still alive exits when it sees that its sockets are closed."""
-        self._close_theirs()
+        self._close_child_descriptors()
         self.data.close()
         self.control.close()
         self.table.close()

@@ -1,4 +1,4 @@
-"""Starts the runners of an executor, receives their messages and detects their exits (shell).
+"""Starts the runners of an executor, receives their messages and detects their exits.
 
 `wait` collects messages from all runners in `received`, in order. `gone` returns an exited runner once all its messages
 have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through `leave`.
@@ -24,10 +24,10 @@ from quorate.executor.task import LogForm
 
 log = logging.getLogger(__name__)
 
-CODE_AFTER_S = 0.25  # how long after an exit to wait for the fork server to report the exit code
-CLOSED_S = 1.0  # a runner that has not exited this long after closing a socket is killed
+EXIT_CODE_WAIT_S = 0.25  # how long after an exit to wait for the fork server to report the exit code
+EXIT_AFTER_CLOSE_S = 1.0  # a runner that has not exited this long after closing a socket is killed
 BACK_OFF_S = (0.05, 10.0)  # minimum and maximum delay before restarting the fork server
-CALM_S = 10.0  # a fork server that lived this long resets the backoff
+STABLE_S = 10.0  # a fork server that lived this long resets the backoff
 MEGABYTE = 1_000_000
 
 
@@ -44,7 +44,7 @@ class RunnerSupervisor:
         self._selector = selectors.DefaultSelector()
         self._selector.register(wake_fd, selectors.EVENT_READ, None)
         self._writing: set[Channel] = set()
-        self._ending: list[Runner] = []  # runners that have exited or are about to
+        self._exiting: list[Runner] = []  # runners that have exited or are about to
         self._server: ForkServerClient | None = None
         self._log, self._memory_mb = log, memory_mb or 0
         self._last_will: tuple[str, ...] = ()
@@ -66,7 +66,7 @@ class RunnerSupervisor:
             runner.hold(lease, until_s)
 
     def last_will(self, argv: tuple[str, ...]) -> None:
-        """Register the last-will command with the first fork server.
+        """Register the command that the first fork server runs if this process dies, once all runners have exited.
 
         A replacement server does not get it, because it could not tell when its predecessor's runners have exited.
         """
@@ -79,9 +79,9 @@ class RunnerSupervisor:
 
     # Starting runners.
 
-    def start(self, wanted: Start, now: float) -> None:
+    def start(self, request: Start, now: float) -> None:
         """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
-        runner = RunnerProcess(wanted.runner, wanted.form, wanted.slots, wanted.source, self._log)
+        runner = RunnerProcess(request.runner, request.form, request.slots, request.source, self._log)
         runner.hold(self.lease, self._until_s)
         self.runners[runner.number] = runner
         for channel in runner.channels:
@@ -114,11 +114,11 @@ class RunnerSupervisor:
 
     def _not_forked(self, runner: RunnerProcess, why: str, now: float) -> None:
         runner.refusal = f"the process could not be started: {why}"
-        runner.gone_s = now - CODE_AFTER_S
-        self._ending.append(runner)
+        runner.gone_s = now - EXIT_CODE_WAIT_S
+        self._exiting.append(runner)
 
     def _back_off(self, now: float, why: str) -> None:
-        was_healthy = now - self._started_s > CALM_S
+        was_healthy = now - self._started_s > STABLE_S
         self._back_off_s = BACK_OFF_S[0] if was_healthy else min(self._back_off_s * 2, BACK_OFF_S[1])
         self._next_start_s = now + self._back_off_s
         log.warning("restarting the fork server in %.2f s: %s", self._back_off_s, why)
@@ -137,7 +137,7 @@ class RunnerSupervisor:
         """Record that a remote runner has left and will send no more messages."""
         if runner.gone_s is None:
             runner.gone_s, runner.code = now, 0
-            self._ending.append(runner)
+            self._exiting.append(runner)
 
     # Receiving.
 
@@ -162,25 +162,25 @@ class RunnerSupervisor:
                 self._writing.discard(channel)
                 if runner.closed_s is None:
                     runner.closed_s = now
-                    self._ending.append(runner)
+                    self._exiting.append(runner)
 
     def _on_exit(self, runner: RunnerProcess, events: int, now: float) -> None:
         self._selector.unregister(runner.pidfd)
         runner.end()  # without pidfd support, this event may mean only that the fork server has exited
         runner.gone_s = now
-        self._ending.append(runner)
+        self._exiting.append(runner)
 
     def _on_fork_server(self, events: int, now: float) -> None:
         assert self._server is not None
-        news, is_alive = self._server.receive()
-        for each in news:
-            runner = self.runners.get(each.number)
+        server_events, is_alive = self._server.receive()
+        for event in server_events:
+            runner = self.runners.get(event.number)
             if not isinstance(runner, RunnerProcess):
                 continue
-            match each:
+            match event:
                 case Forked():
                     try:
-                        runner.forked(each)
+                        runner.forked(event)
                     except OSError as error:
                         self._not_forked(runner, str(error), now)
                         continue
@@ -205,18 +205,18 @@ class RunnerSupervisor:
 
     def gone(self, now: float) -> list[Runner]:
         """Remove and return the runners that have exited, with exit codes if known. The caller must close them."""
-        if not self._ending:
+        if not self._exiting:
             return []
         gone: list[Runner] = []
         waiting: dict[int, Runner] = {}
-        for runner in self._ending:
+        for runner in self._exiting:
             if self.runners.get(runner.number) is not runner:
                 continue
             if runner.gone_s is None:
-                if runner.closed_s is not None and now - runner.closed_s > CLOSED_S:
+                if runner.closed_s is not None and now - runner.closed_s > EXIT_AFTER_CLOSE_S:
                     runner.end()
                 waiting[runner.number] = runner
-            elif runner.code is None and self._server is not None and now - runner.gone_s < CODE_AFTER_S:
+            elif runner.code is None and self._server is not None and now - runner.gone_s < EXIT_CODE_WAIT_S:
                 waiting[runner.number] = runner
             else:
                 del self.runners[runner.number]
@@ -227,13 +227,13 @@ class RunnerSupervisor:
                         self._selector.unregister(channel.socket)
                     self._writing.discard(channel)
                 gone.append(runner)
-        self._ending = list(waiting.values())
+        self._exiting = list(waiting.values())
         return gone
 
     @property
     def has_ending(self) -> bool:
         """Whether any runner has exited or is about to, in which case the caller should wait only briefly."""
-        return bool(self._ending)
+        return bool(self._exiting)
 
     @property
     def is_any_alive(self) -> bool:

@@ -1,9 +1,12 @@
-"""Decides which tasks use an attempt when their runner exits (core).
+"""Decides which tasks use an attempt when their runner exits.
 
-If the runner crashed, every running task is charged, because the cause is unknown. In a process that runs one task at a
-time, this is exactly the responsible task. If the node killed the runner because one task ignored its timeout or
-blocked the event loop, only that task is charged. If a lease expired, no task is charged. A task that finished without
-its result being sent is LOST and not charged, and a task that never started is RETURNED.
+A task is *charged* if the run counts against its retry limit.
+
+- If the runner crashed, every running task is charged (DIED), because the cause is unknown. In a process that runs one
+  task at a time, this is exactly the responsible task.
+- If the node killed the runner because one task ignored its timeout or blocked the event loop, only that task is
+  charged. If a lease expired, none is.
+- A task that finished without its result being sent is LOST and not charged. One that never started is RETURNED.
 """
 
 from __future__ import annotations
@@ -23,20 +26,20 @@ class KillReason:
     why: str
 
 
-LEASE_OUTLIVED = KillReason(
+LEASE_EXPIRED = KillReason(
     number=None, status=Status.LOST, why="one of its tasks was still running when the lease expired"
 )
 
 
 def verdicts_on(
-    unanswered: Iterable[int], *, begun: int, running: Collection[int], killed: KillReason | None
+    unanswered: Iterable[int], *, last_started: int, running: Collection[int], killed: KillReason | None
 ) -> list[tuple[int, Status]]:
     """Return a status for each unanswered task. All of the runner's messages must have been read.
 
-    Tasks start in ascending order, and `begun` is the highest number that started. `running` holds the numbers that
-    were in the runner's slots when it exited.
+    Tasks start in ascending order, and `last_started` is the highest number that started. `running` holds the numbers
+    that were in the runner's slots when it exited.
     """
-    verdicts: list[tuple[int, Status]] = []
+    statuses: list[tuple[int, Status]] = []
     for number in unanswered:
         if number in running:
             if killed is None:
@@ -45,9 +48,9 @@ def verdicts_on(
                 status = killed.status
             else:
                 status = Status.LOST
-        elif number <= begun:
+        elif number <= last_started:
             status = Status.LOST
         else:
             status = Status.RETURNED
-        verdicts.append((number, status))
-    return verdicts
+        statuses.append((number, status))
+    return statuses

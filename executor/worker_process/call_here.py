@@ -22,12 +22,12 @@ from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, TaskCancelled, TimeLimitExceeded
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.task import Outcome, Status, Task
-from quorate.executor.worker_process.calls import Calls, HandlerCall, UnfinishedWork, ending, result_bytes
+from quorate.executor.worker_process.calls import Calls, HandlerCall, UnfinishedWork, describe_failure, result_bytes
 from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.reporting.batch_outcomes import failed_call, values_of
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
-LEAST_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
+TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
 FAILURES = (
     Exception,
     SystemExit,
@@ -41,7 +41,7 @@ def run_here(task: Task) -> Outcome:
     """Run a handler that is declared in this process, or its check, and return the outcome."""
     call: HandlerCall | None = None
     try:
-        call, context = _begin(task)
+        call, context = _prepare(task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         value = result_bytes(call.handler, call_here(call, traced(call, task), call.timeout_s, args, kwargs))
     except FAILURES as error:
@@ -53,11 +53,13 @@ async def run_in_loop(task: Task) -> Outcome:
     """Like `run_here`, but await a coroutine function in the current loop and run any other handler in a thread."""
     call: HandlerCall | None = None
     try:
-        call, context = _begin(task)
+        call, context = _prepare(task)
         if not call.is_async:
             return await asyncio.to_thread(run_here, task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
-        value = result_bytes(call.handler, await _limited(call, traced(call, task), call.timeout_s, args, kwargs))
+        value = result_bytes(
+            call.handler, await _await_with_timeout(call, traced(call, task), call.timeout_s, args, kwargs)
+        )
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -65,7 +67,7 @@ async def run_in_loop(task: Task) -> Outcome:
 
 def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
     """Run tasks of a batch handler that is declared in this process in one call, and return their outcomes."""
-    call, _ = _begin(tasks[0])
+    call, _ = _prepare(tasks[0])
     try:
         calls = [call.batch_item(task.arguments, _context(task)) for task in tasks]
         return _batch_ended(call, tasks, call_here(call, traced_batch(call, tasks), call.timeout_s, [calls], {}))
@@ -75,12 +77,14 @@ def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
 
 async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
     """Like `run_batch_here`, but in the current loop or a thread, as `run_in_loop` does."""
-    call, _ = _begin(tasks[0])
+    call, _ = _prepare(tasks[0])
     if not call.is_async:
         return await asyncio.to_thread(run_batch_here, tasks)
     try:
         calls = [call.batch_item(task.arguments, _context(task)) for task in tasks]
-        return _batch_ended(call, tasks, await _limited(call, traced_batch(call, tasks), call.timeout_s, [calls], {}))
+        return _batch_ended(
+            call, tasks, await _await_with_timeout(call, traced_batch(call, tasks), call.timeout_s, [calls], {})
+        )
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -102,7 +106,7 @@ def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException
     return [failed._replace(seq=task.seq, key=task.key) for task in tasks]
 
 
-def _begin(task: Task) -> tuple[HandlerCall, Context]:
+def _prepare(task: Task) -> tuple[HandlerCall, Context]:
     """Return the task's call and context. Raises `UnknownHandler`."""
     return Calls(RunnableHandlers()).find(task.handler, task.kind), _context(task)
 
@@ -122,7 +126,7 @@ def _context(task: Task) -> Context:
 
 def _failed(call: HandlerCall | None, task: Task, error: BaseException) -> Outcome:
     why = type(error) if isinstance(error, (TimeLimitExceeded, TaskCancelled)) else None
-    status, text, trace, fault = ending(task.handler, call, error, task.arguments, why)
+    status, text, trace, fault = describe_failure(task.handler, call, error, task.arguments, why)
     return Outcome(task.seq, task.key, status, error=text, traceback=trace, fault=fault)
 
 
@@ -135,12 +139,12 @@ def call_here(
 ) -> Any:
     """Call `function`, running a coroutine to completion. Raises `TimeLimitExceeded` after `limit_s`."""
     if call.is_async:
-        return _awaited(_limited(call, function, limit_s, args, kwargs))
+        return _run_coroutine(_await_with_timeout(call, function, limit_s, args, kwargs))
     with _interrupted_after(limit_s, call.handler):
         return function(*args, **kwargs)
 
 
-def _awaited(coroutine: Awaitable[Any]) -> Any:
+def _run_coroutine(coroutine: Awaitable[Any]) -> Any:
     """Run a coroutine to completion from synchronous code.
 
     With Django, its `sync_to_async` calls must run in the calling thread, whose connection has the test's transaction.
@@ -155,7 +159,7 @@ def _awaited(coroutine: Awaitable[Any]) -> Any:
     return in_new_loop(coroutine)
 
 
-async def _limited(
+async def _await_with_timeout(
     call: HandlerCall,
     function: Callable[..., Any],
     limit_s: float | None,
@@ -169,11 +173,11 @@ async def _limited(
             return await function(*args, **kwargs)
     except TimeoutError:
         if limit.expired() and limit_s is not None:
-            raise _over(call.handler, limit_s) from None
+            raise _timeout_error(call.handler, limit_s) from None
         raise
 
 
-def _over(name: str, limit_s: float) -> TimeLimitExceeded:
+def _timeout_error(name: str, limit_s: float) -> TimeLimitExceeded:
     return TimeLimitExceeded(f"handler {name!r} ran longer than its timeout_s of {limit_s:g}")
 
 
@@ -184,51 +188,51 @@ def _interrupted_after(limit_s: float | None, name: str) -> Iterator[None]:
         return
     has_timer = hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
     try:
-        with (_by_signal if has_timer else _by_thread)(limit_s):
+        with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s):
             yield
     except TimeLimitExceeded as error:
-        raise (error if error.args else _over(name, limit_s)) from None
+        raise (error if error.args else _timeout_error(name, limit_s)) from None
 
 
 @contextmanager
-def _by_signal(limit_s: float) -> Iterator[None]:
+def _timeout_by_signal(limit_s: float) -> Iterator[None]:
     """Enforce the limit with SIGALRM, and afterward restore any previous timer, such as the test's own timeout."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         raise TimeLimitExceeded
 
     handler = signal.signal(signal.SIGALRM, interrupt)
-    began_s = time.monotonic()
-    left_s, again_s = signal.setitimer(signal.ITIMER_REAL, limit_s)
+    started_s = time.monotonic()
+    left_s, interval_s = signal.setitimer(signal.ITIMER_REAL, limit_s)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, handler)
         if left_s:
-            signal.setitimer(signal.ITIMER_REAL, max(left_s - (time.monotonic() - began_s), LEAST_S), again_s)
+            signal.setitimer(signal.ITIMER_REAL, max(left_s - (time.monotonic() - started_s), TIMER_MIN_S), interval_s)
 
 
 @contextmanager
-def _by_thread(limit_s: float) -> Iterator[None]:
-    thread, lock, is_open, has_struck = threading.get_ident(), threading.Lock(), True, False
+def _timeout_by_thread(limit_s: float) -> Iterator[None]:
+    thread, lock, is_running, has_fired = threading.get_ident(), threading.Lock(), True, False
 
-    def strike() -> None:
-        nonlocal has_struck
+    def fire() -> None:
+        nonlocal has_fired
         with lock:
-            if is_open:
-                has_struck = True
+            if is_running:
+                has_fired = True
                 raise_in(thread, TimeLimitExceeded)
 
-    timer = threading.Timer(limit_s, strike)
+    timer = threading.Timer(limit_s, fire)
     timer.daemon = True
     timer.start()
     try:
         yield
     finally:
         with lock:
-            is_open = False
-            if has_struck:
+            is_running = False
+            if has_fired:
                 withdraw_interrupt()
         timer.cancel()
 

@@ -21,6 +21,7 @@ from quorate.executor.handlers.foreign import ForeignError
 from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.handlers.parameter_types import ParameterTypes
 from quorate.executor.handlers.registry import RegisteredHandler
+from quorate.executor.ipc.task_fields import ARGUMENTS
 from quorate.executor.retries import MISFIT, class_names
 from quorate.executor.task import Fault, Status
 from quorate.executor.worker_process.check_call import check_as_handler
@@ -32,12 +33,12 @@ from quorate.executor.worker_process.task_context import TaskContext
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
-KNOWN_MAX = 10_000  # bounds the cache, because submitters can choose any kind
+CACHED_CALLS_MAX = 10_000  # bounds the cache, because submitters can choose any kind
 NO_ARGUMENTS = encode_arguments((), {})
 CLASSES_MAX = 16  # class names reported per error
 FINAL = Fault(is_final=True)  # for a call that cannot be made, so a retry would not help
 # Leading traceback frames from these modules are omitted. asyncio is included because it runs the coroutines.
-_OURS = ("quorate.executor.worker_process.", "asyncio.")
+_INTERNAL_MODULES = ("quorate.executor.worker_process.", "asyncio.")
 _NO_KWARGS: Mapping[str, Any] = {}
 
 Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]
@@ -67,7 +68,8 @@ class HandlerCall:
     """The state that all tasks with the same handler and kind share.
 
     `is_plain` means that the handler is synchronous and has no context and no time limit. `interrupt` is set for a
-    foreign handler, in which no Python exception can be raised.
+    foreign handler, such as one in Java or C, in which no Python exception can be raised. `pace` decides which runs are
+    measured.
     """
 
     def __init__(self, registered: RegisteredHandler, handler: str) -> None:
@@ -81,8 +83,8 @@ class HandlerCall:
         self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
         self.pace = Pace()
         self.types = ParameterTypes(registered)
-        self._context_at = _position(registered)
-        self._is_context_apart = _is_apart(registered)
+        self._context_index = _context_position(registered)
+        self._is_context_positional_only = _takes_context_by_position(registered)
 
     def call_plain(self, encoded: bytes) -> Any:
         """Decode the arguments and call the function. This fast path requires `is_plain`."""
@@ -92,8 +94,8 @@ class HandlerCall:
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
         """Return the call's arguments, which stay encoded for a foreign handler. Raises `InvalidCall`."""
         if self.interrupt is not None:
-            return (split_zones(context.fields[4])[0], context), _NO_KWARGS
-        return self.arguments(context.fields[4], context.make)
+            return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
+        return self.arguments(context.fields[ARGUMENTS], context.make)
 
     def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:
         """Decode the arguments and add the context if the function takes one. Raises `InvalidCall`."""
@@ -124,14 +126,14 @@ class HandlerCall:
 
     def _add_context(self, args: list[Any], kwargs: dict[str, Any], context: Context | None) -> None:
         """Insert the context, which submitters omit: `def f(context, a)` is submitted with only `a`."""
-        at = self._context_at
-        if at is not None and len(args) >= at:
-            args.insert(at, context)
+        index = self._context_index
+        if index is not None and len(args) >= index:
+            args.insert(index, context)
         else:
             kwargs["context"] = context
 
     def _has_context(self, args: list[Any], kwargs: dict[str, Any]) -> bool:
-        if self._is_context_apart:
+        if self._is_context_positional_only:
             return False
         if self.registered.is_declared or "context" in kwargs or self.registered.signature is None:
             return "context" in kwargs
@@ -143,7 +145,7 @@ class HandlerCall:
     def mismatch(self, error: BaseException, encoded: bytes) -> str | None:
         """Return a message if `error` was caused by arguments that do not match the signature, or else `None`."""
         signature = self.registered.signature if self.batch is None else None
-        if type(error) is not TypeError or signature is None or _handler_part(error) is not None:
+        if type(error) is not TypeError or signature is None or _handler_traceback(error) is not None:
             return None
         try:
             args, kwargs = decode_arguments(encoded)
@@ -160,7 +162,7 @@ class HandlerCall:
         return None
 
 
-def _position(registered: RegisteredHandler) -> int | None:
+def _context_position(registered: RegisteredHandler) -> int | None:
     """Return the position of the `context` parameter, or `None` if it is passed by keyword."""
     if not registered.is_declared or registered.signature is None:
         return None
@@ -170,7 +172,7 @@ def _position(registered: RegisteredHandler) -> int | None:
     return None
 
 
-def _is_apart(registered: RegisteredHandler) -> bool:
+def _takes_context_by_position(registered: RegisteredHandler) -> bool:
     """Return whether `context` is positional-only, so that a keyword of that name is an ordinary argument."""
     if not (registered.is_declared and registered.wants_context and registered.signature is not None):
         return False
@@ -184,7 +186,7 @@ class Calls:
         self._handlers = handlers
         self._is_worker = is_worker  # elsewhere the database connections belong to the caller, such as a test
         self._functions = SubmittedFunctions()
-        self._found: dict[tuple[str, str], HandlerCall] = {}
+        self._cache: dict[tuple[str, str], HandlerCall] = {}
 
     def announce(self, functions: Sequence[tuple[str, str, str | None]]) -> None:
         """Record the name, module and file of each submitted function that later tasks will call."""
@@ -193,19 +195,19 @@ class Calls:
 
     def peek(self, handler: str, kind: str) -> HandlerCall | None:
         """Return the cached call, or `None` if `find` is needed and may import a module."""
-        return self._found.get((handler, kind))
+        return self._cache.get((handler, kind))
 
     def find(self, handler: str, kind: str) -> HandlerCall:
         """Return the call, or raise `InvalidCall`. The first lookup of a submitted function imports its module."""
-        found = self._found.get((handler, kind))
-        if found is None:
-            found = HandlerCall(self._registered(handler), handler)
+        call = self._cache.get((handler, kind))
+        if call is None:
+            call = HandlerCall(self._registered(handler), handler)
             if self._is_worker:
-                found.function = closing_connections(found.function, is_async=found.is_async)
-            if len(self._found) >= KNOWN_MAX:
-                self._found.clear()
-            self._found[(handler, kind)] = found
-        return found
+                call.function = closing_connections(call.function, is_async=call.is_async)
+            if len(self._cache) >= CACHED_CALLS_MAX:
+                self._cache.clear()
+            self._cache[(handler, kind)] = call
+        return call
 
     def _registered(self, handler: str) -> RegisteredHandler:
         registered = self._handlers.get(handler)
@@ -246,7 +248,7 @@ def require_finished(name: str, value: object) -> None:
         ) from None
 
 
-def ending(
+def describe_failure(
     name: str, call: HandlerCall | None, error: BaseException, encoded: bytes, why: Interrupt | None
 ) -> tuple[Status, str, str | None, Fault | None]:
     """Return the status, message, traceback and fault of a task that raised `error`.
@@ -311,15 +313,15 @@ def _trace(error: BaseException) -> str | None:
     if isinstance(error, ForeignError):
         return None if error.trace is None else clean(error.trace[-TRACEBACK_CHARS_MAX:])
     try:
-        lines = traceback.format_exception(type(error), error, _handler_part(error))
+        lines = traceback.format_exception(type(error), error, _handler_traceback(error))
         return clean("".join(lines)[-TRACEBACK_CHARS_MAX:])
     except BaseException:
         return None
 
 
-def _handler_part(error: BaseException) -> TracebackType | None:
+def _handler_traceback(error: BaseException) -> TracebackType | None:
     """Return the traceback from the first frame outside the worker and asyncio, or `None` if there is none."""
     trace = error.__traceback__
-    while trace is not None and str(trace.tb_frame.f_globals.get("__name__", "")).startswith(_OURS):
+    while trace is not None and str(trace.tb_frame.f_globals.get("__name__", "")).startswith(_INTERNAL_MODULES):
         trace = trace.tb_next
     return trace

@@ -69,13 +69,13 @@ def _close(*, only_broken: bool) -> None:
             return
         for connection in connections.all():
             with suppress(Exception):
-                if connection.connection is not None and not (only_broken and _is_sound(connection)):
+                if connection.connection is not None and not (only_broken and _is_usable(connection)):
                     connection.close()
             if connection.in_atomic_block and not only_broken:  # an interrupted task left a transaction open
                 del connections[connection.alias]
 
 
-def _is_sound(connection: Any) -> bool:
+def _is_usable(connection: Any) -> bool:
     return bool(not connection.errors_occurred or connection.is_usable())
 
 

@@ -40,8 +40,8 @@ from quorate.executor.worker_process.main import main as run_worker
 from quorate.executor.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
-LOOK_S = 0.25  # interval between lease checks; far below `LEASE_MARGIN_S`
-GONE_S = 10.0  # time to wait for the exit of killed workers, and of a node that has closed its sockets
+LEASE_CHECK_S = 0.25  # interval between lease checks; far below `LEASE_MARGIN_S`
+EXIT_TIMEOUT_S = 10.0  # time to wait for the exit of killed workers, and of a node that has closed its sockets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,72 +70,73 @@ class ForkServer:
         self._memory = MemoryWatch()
         self._memory_bytes_max = 0  # for each worker; 0 means no limit
         # Watch the node's process itself, because processes that the node forked may keep its sockets open.
-        self._ends = ProcessEnds()
-        self._node_fd = self._ends.descriptor(os.getppid())
+        self._exits = ProcessEnds()
+        self._node_fd = self._exits.descriptor(os.getppid())
         self._poll.register(self._node_fd, select.POLLIN)
 
     def serve(self) -> None:
         """Handle requests and report exits until the node is gone."""
         while True:
-            for fd, _ in self._poll.poll((CHECK_S if self._memory_bytes_max else LOOK_S) * 1000):
+            for fd, _ in self._poll.poll((CHECK_S if self._memory_bytes_max else LEASE_CHECK_S) * 1000):
                 if fd == self._node_fd:
                     return
                 if fd != self._connection.fileno():
-                    self._report_end(self._pids[fd])
-                elif not self._obey():
+                    self._report_exit(self._pids[fd])
+                elif not self._handle_request():
                     return
-            self._end_outlived()
+            self._kill_expired_leases()
             if self._memory_bytes_max:
-                self._end_oversized()
-            self._ends.look()
+                self._kill_oversized()
+            self._exits.look()
 
-    def end_orphans(self) -> bool:
+    def stop_orphans(self) -> bool:
         """Wait briefly for the workers to exit, kill the rest, and return whether all are gone."""
         self._poll.unregister(self._node_fd)
         self._poll.unregister(self._connection.fileno())
         self._connection.close()
-        self._await_ends(ORPHAN_GRACE_S)
+        self._await_exits(ORPHAN_GRACE_S)
         for pid in self._children:
             os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
-        self._await_ends(GONE_S)
+        self._await_exits(EXIT_TIMEOUT_S)
         return not self._children
 
-    def _await_ends(self, timeout_s: float) -> None:
+    def _await_exits(self, timeout_s: float) -> None:
         deadline = time.monotonic() + timeout_s
         while self._children and (left_s := deadline - time.monotonic()) > 0:
-            for fd, _ in self._poll.poll(min(left_s, LOOK_S) * 1000):
-                self._forget(self._pids[fd])
-            self._ends.look()
+            for fd, _ in self._poll.poll(min(left_s, LEASE_CHECK_S) * 1000):
+                self._reap(self._pids[fd])
+            self._exits.look()
 
     def execute_last_will(self) -> None:
-        """Replace this process with the last will, if there is one and the node exits within `GONE_S`."""
+        """Replace this process with the last will, if there is one and the node exits within `EXIT_TIMEOUT_S`."""
         if not self._last_will:
             return
         node = select.poll()
         node.register(self._node_fd, select.POLLIN)
-        deadline = time.monotonic() + GONE_S
-        while not (is_gone := bool(node.poll(LOOK_S * 1000))) and time.monotonic() < deadline:
-            self._ends.look()
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
+        while not (is_gone := bool(node.poll(LEASE_CHECK_S * 1000))) and time.monotonic() < deadline:
+            self._exits.look()
         if is_gone:
             for number in (signal.SIGINT, signal.SIGTERM):
                 signal.signal(number, signal.SIG_DFL)
             os.execvp(self._last_will[0], self._last_will)
 
-    def _end_outlived(self) -> None:
+    def _kill_expired_leases(self) -> None:
         now = time.monotonic()
         for pid, child in self._children.items():
-            if child.table.outlives(now):
-                child.table.note_outlived()
+            if child.table.has_expired_lease(now):
+                child.table.record_lease_kill()
                 os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
 
-    def _end_oversized(self) -> None:
+    def _kill_oversized(self) -> None:
         for pid, used_bytes in self._memory.measure(self._children, time.monotonic()).items():
             if used_bytes > self._memory_bytes_max:
                 # The reason is sent first, so that the node has it when it sees the exit.
                 send(self._connection, ["oversized", self._children[pid].number, used_bytes])
                 os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
 
-    def _obey(self) -> bool:
+    def _handle_request(self) -> bool:
+        """Handle one request from the node. Return `False` if the node has disconnected."""
         received = receive(self._connection)
         if received is None:
             return False
@@ -160,10 +161,10 @@ class ForkServer:
                 os.setpgid(pid, pid)
             if pid == 0:
                 table.close()
-                self._become(spec)
+                self._run_child(spec)
             if self._memory_bytes_max:
                 prefer_as_oom_victim(pid)
-            pidfd = self._ends.descriptor(pid)
+            pidfd = self._exits.descriptor(pid)
             self._children[pid] = Child(number=spec.number, pidfd=pidfd, table=table)
             self._pids[pidfd] = pid
             self._poll.register(pidfd, select.POLLIN)
@@ -172,28 +173,28 @@ class ForkServer:
             os.close(fd)
         return True
 
-    def _report_end(self, pid: int) -> None:
+    def _report_exit(self, pid: int) -> None:
         number = self._children[pid].number
-        send(self._connection, ["ended", number, self._forget(pid)])
+        send(self._connection, ["ended", number, self._reap(pid)])
 
-    def _forget(self, pid: int) -> int:
+    def _reap(self, pid: int) -> int:
+        """Release the resources of a worker that has exited, and return its exit code."""
         child = self._children.pop(pid)
         del self._pids[child.pidfd]
         self._poll.unregister(child.pidfd)
         child.close()
-        with contextlib.suppress(
-            ProcessLookupError
-        ):  # kill the subprocesses of its handlers; it is not reaped yet, so the pid cannot have been reused
+        # Kill the subprocesses of its handlers. The worker is not reaped yet, so its pid cannot have been reused.
+        with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
-    def _become(self, spec: WorkerSpec) -> NoReturn:
+    def _run_child(self, spec: WorkerSpec) -> NoReturn:
         """Run the worker in the forked child, and exit."""
         code = 1
         try:
             self._connection.close()
             os.close(self._node_fd)
-            self._ends.forget_all()
+            self._exits.forget_all()
             for child in self._children.values():
                 child.close()
             gc.unfreeze()
@@ -222,7 +223,7 @@ def main(arguments: list[str]) -> int:
     gc.freeze()  # keeps the garbage collector from copying shared pages
     with contextlib.suppress(ConnectionError):  # the node died, but its workers must still be stopped
         server.serve()
-    if server.end_orphans():
+    if server.stop_orphans():
         server.execute_last_will()
     return 0
 

@@ -29,7 +29,7 @@ _NEVER_CALLED = (partial, contextlib.ContextDecorator, contextlib.AsyncContextDe
 _thread = threading.local()
 
 
-def await_with(wait_for: Callable[[Awaitable[Any]], Any]) -> None:
+def set_awaitable_runner(wait_for: Callable[[Awaitable[Any]], Any]) -> None:
     """Make this thread run the awaitables that plain handlers return with `wait_for`, not in a new event loop."""
     _thread.wait_for = wait_for
 

@@ -17,8 +17,8 @@ import time
 from quorate.executor.ipc.slot_table import SlotTable
 from quorate.executor.worker_process.calls import LeaseNotHeld
 
-LOOK_S = 0.2  # interval between lease checks; far below `LEASE_MARGIN_S`
-OUTLIVED_EXIT_CODE = 72
+LEASE_CHECK_S = 0.2  # interval between lease checks; far below `LEASE_MARGIN_S`
+LEASE_EXPIRED_EXIT_CODE = 72
 
 
 class LeaseWatch:
@@ -52,7 +52,7 @@ class LeaseWatch:
 
     def _watch(self) -> None:
         while True:
-            time.sleep(LOOK_S)
-            if self._table.outlives(time.monotonic()):
-                self._table.note_outlived()
-                os._exit(OUTLIVED_EXIT_CODE)
+            time.sleep(LEASE_CHECK_S)
+            if self._table.has_expired_lease(time.monotonic()):
+                self._table.record_lease_kill()
+                os._exit(LEASE_EXPIRED_EXIT_CODE)

@@ -69,9 +69,9 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
         declared = dict(found)  # a copy, because importing a check may declare more handlers
     except HandlerError as error:
         raise HandlerLoadError(str(error)) from None
-    for name, one in declared.items():
-        if one.check is not None:
-            load_check(name, one.check)
+    for name, handler in declared.items():
+        if handler.check is not None:
+            load_check(name, handler.check)
     return found
 
 

@@ -45,13 +45,13 @@ from quorate.executor.worker_process.reporting.task_log import TaskLog
 from quorate.executor.worker_process.services import Services
 from quorate.executor.worker_process.side_thread import SideThread
 
-REFUSED_S = 1.0  # time to send the error message if the handlers cannot be loaded
+LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
 
 
 def main(spec: WorkerSpec) -> int:
     """Run the worker until the node releases it, and return the exit status."""
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, _stay)
+        signal.signal(number, _ignore_signal)
     faulthandler.enable()  # if C code crashes the process, the stacks go to the real stderr
     data, control = socket.socket(fileno=spec.data_fd), socket.socket(fileno=spec.control_fd)
     for each in (data, control):
@@ -62,7 +62,7 @@ def main(spec: WorkerSpec) -> int:
     output = Output(None if spec.log is None else TaskLines(spec.log))
     output.install()
     task_log, failures = TaskLog(output), FailureReports(output)
-    side = SideThread(control, failures.tell)
+    side = SideThread(control, failures.report)
     try:
         handlers = load(spec.source)
         task_log.join()
@@ -74,7 +74,7 @@ def main(spec: WorkerSpec) -> int:
             output=output,
             side=side,
             leases=LeaseWatch(table),
-            fork_guard=ForkGuard((data, control), on_copy=task_log.in_copy),
+            fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
         )
         form = _form(spec, services)
         wait_for = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
@@ -82,7 +82,7 @@ def main(spec: WorkerSpec) -> int:
         close_connections()
         task_log.join()
     except HandlerLoadError as error:
-        side.post_last(["refused", clean(str(error))], REFUSED_S)
+        side.post_last(["refused", clean(str(error))], LOAD_ERROR_SEND_S)
         return 1
     declared = [each.declaration.to_fields() for each in handlers.values()]
     side.attach(form, services.drain, ["hello", PROTOCOL, spec.form.value, declared])
@@ -126,7 +126,7 @@ def _run_stop_hooks(wait_for: Callable[[Any], object]) -> None:
             traceback.print_exc()
 
 
-def _stay(number: int, frame: FrameType | None) -> None:
+def _ignore_signal(number: int, frame: FrameType | None) -> None:
     """Do nothing, so that a signal to the whole group does not end the worker during the node's grace period.
 
     `SIG_IGN` is not used because subprocesses would inherit it.

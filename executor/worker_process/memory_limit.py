@@ -1,4 +1,4 @@
-"""Measures the memory of worker processes, so that the fork server can kill those above the limit (shell).
+"""Measures the memory of worker processes, so that the fork server can kill those above the limit.
 
 The kernel offers no suitable limit. A control group per worker needs privileges that a container lacks. `RLIMIT_AS` and
 `RLIMIT_DATA` count memory that is reserved but not used, such as thread stacks and the buffers of a JVM or OpenBLAS.
@@ -23,7 +23,7 @@ class MemoryWatch:
 
     def __init__(self) -> None:
         self._scan_s = 0.0
-        self._known: Collection[int] = ()  # the subprocesses that the last scan found
+        self._previous_subprocesses: Collection[int] = ()  # the subprocesses that the last scan found
 
     def measure(self, workers: Collection[int], now: float) -> dict[int, int]:
         """Return the bytes in use by worker pid. Subprocesses are included only every `SUBPROCESSES_S`."""
@@ -31,9 +31,9 @@ class MemoryWatch:
         if workers and now >= self._scan_s:
             self._scan_s, found = now + SUBPROCESSES_S, dict(_subprocesses(workers))
             # A new subprocess is skipped: between `vfork` and `exec`, it reports its parent's memory as its own.
-            for pid in found.keys() & self._known:
+            for pid in found.keys() & self._previous_subprocesses:
                 used[found[pid]] += _private_bytes(pid)
-            self._known = found.keys()
+            self._previous_subprocesses = found.keys()
         return used
 
 
@@ -65,7 +65,7 @@ def _subprocesses(workers: Collection[int]) -> Iterator[tuple[int, int]]:
 def _private_bytes(pid: int) -> int:
     """Return the memory that only this process uses, so that pages inherited through `fork` do not count twice."""
     try:
-        words = Path(f"/proc/{pid}/smaps_rollup").read_bytes().split()
-        return int(words[words.index(b"Private_Dirty:") + 1]) * 1024
+        fields = Path(f"/proc/{pid}/smaps_rollup").read_bytes().split()
+        return int(fields[fields.index(b"Private_Dirty:") + 1]) * 1024
     except (OSError, ValueError):
         return 0

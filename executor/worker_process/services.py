@@ -1,4 +1,7 @@
-"""The components that all forms of a worker process need to run tasks."""
+"""The components that a worker process needs to run tasks, whether one at a time, in threads or in an event loop.
+
+A `row` is the index of a task's slot in the table that the worker shares with the node (`ipc/slot_table.py`).
+"""
 
 from __future__ import annotations
 
@@ -42,6 +45,7 @@ class Services:
             yield from self.batches(reader.feed(data))
 
     def batches(self, messages: Iterable[Message]) -> Iterator[NumberedTasks]:
+        """Yield the batches of tasks in `messages`, and record the submitted functions that they announce."""
         for message in messages:
             if message[0] == "run":
                 yield message[1], message[2]
@@ -49,6 +53,7 @@ class Services:
                 self.calls.announce(message[1])
 
     def drain(self) -> None:
+        """Stop receiving tasks, so that `receive` ends after those that have already arrived."""
         self.data.shutdown(socket.SHUT_RD)
 
     def find_call(self, row: int, handler: str, kind: str) -> HandlerCall:

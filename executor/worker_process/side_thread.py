@@ -31,10 +31,14 @@ BROKEN_EXIT_CODE = 70
 
 
 class WorkerForm(Protocol):
-    """The interface that the side thread uses to control a form. None of its members may wait for a task."""
+    """The part of a worker that runs tasks (see `forms/`), as the side thread sees it. No member may wait for a task.
+
+    `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `stuck` and `abandoned` are
+    reported in each `Heartbeat` of `runners/messages.py`. `recall` gives back tasks that have not started.
+    """
 
     @property
-    def looks_every_s(self) -> float: ...
+    def tick_interval_s(self) -> float: ...
     @property
     def stuck(self) -> int: ...
     @property
@@ -43,7 +47,7 @@ class WorkerForm(Protocol):
     def recall(self, numbers: list[int]) -> list[int]: ...
     def cancel(self, number: int) -> None: ...
     def resize(self, slots: int) -> None: ...
-    def look(self, now_s: float) -> None: ...
+    def tick(self, now_s: float) -> None: ...
 
 
 class SideThread:
@@ -103,9 +107,9 @@ class SideThread:
         poller.register(self._control, select.POLLIN)
         poller.register(self._wakeup, select.POLLIN)
         reader, clocks = FrameReader(), ThreadClocks()
-        beat_s = look_s = time.monotonic() + BEAT_EVERY_S
+        next_beat_s = next_tick_s = time.monotonic() + BEAT_EVERY_S
         while True:
-            wait_s = max(0.0, min(beat_s, look_s) - time.monotonic())
+            wait_s = max(0.0, min(next_beat_s, next_tick_s) - time.monotonic())
             for descriptor, _ in poller.poll(wait_s * 1000 + 1):
                 if descriptor == self._wakeup:
                     with contextlib.suppress(BlockingIOError):
@@ -118,20 +122,20 @@ class SideThread:
             form, now_s = self._form, time.monotonic()
             if form is not None:
                 while self._received:
-                    self._obey(form, self._received.popleft())
-                if now_s >= look_s:
-                    form.look(now_s)
-                    look_s = now_s + form.looks_every_s
-                look_s = min(look_s, now_s + form.looks_every_s)
-                if now_s >= beat_s:
+                    self._handle_command(form, self._received.popleft())
+                if now_s >= next_tick_s:
+                    form.tick(now_s)
+                    next_tick_s = now_s + form.tick_interval_s
+                next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
+                if now_s >= next_beat_s:
                     self._probe(clocks)
                     self._messages.append(["beat", rss_bytes(), self.probe_s, form.stuck, form.abandoned])
-                    beat_s = now_s + BEAT_EVERY_S
+                    next_beat_s = now_s + BEAT_EVERY_S
             else:
-                beat_s = look_s = now_s + BEAT_EVERY_S
+                next_beat_s = next_tick_s = now_s + BEAT_EVERY_S
             self._send()
 
-    def _obey(self, form: WorkerForm, message: Message) -> None:
+    def _handle_command(self, form: WorkerForm, message: Message) -> None:
         match message:
             case ["recall", list(numbers)]:
                 self._messages.append(["recalled", form.recall(numbers)])
@@ -149,10 +153,11 @@ class SideThread:
                 raise ValueError(f"the node sent an unknown message: {message!r}")
 
     def _probe(self, clocks: ThreadClocks) -> None:
-        begun = clocks.begin()
+        """Sleep briefly, and set `probe_s` to the time that it then took to regain the GIL."""
+        start = clocks.begin()
         time.sleep(PROBE_S)
-        passed = clocks.since(begun)
-        self.probe_s = max(0.0, passed.wall_s - passed.run_queue_s - PROBE_S)
+        elapsed = clocks.since(start)
+        self.probe_s = max(0.0, elapsed.wall_s - elapsed.run_queue_s - PROBE_S)
 
     def _send(self) -> None:
         while self._messages:

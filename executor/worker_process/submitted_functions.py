@@ -28,16 +28,16 @@ class SubmittedFunctions:
     """The announced functions, by name."""
 
     def __init__(self) -> None:
-        self._places: dict[str, tuple[str, str | None]] = {}
+        self._locations: dict[str, tuple[str, str | None]] = {}
 
     def announce(self, name: str, module: str, file: str | None) -> None:
-        self._places[name] = (module, file)
+        self._locations[name] = (module, file)
 
     def find(self, name: str) -> RegisteredHandler | None:
         """Import the function, or return `None` if it was not announced. Raises `HandlerLoadError`."""
-        if name not in self._places:
+        if name not in self._locations:
             return None
-        module_name, file = self._places[name]
+        module_name, file = self._locations[name]
         try:
             target: object = importlib.import_module(module_name) if file is None else _load_script(module_name, file)
             for part in name.rpartition(":")[2].split("."):

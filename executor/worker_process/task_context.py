@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.executor.context import Context
+from quorate.executor.ipc.task_fields import TRACE
 from quorate.executor.traces import traceparent_here
 from quorate.executor.worker_process.reporting.progress_reports import ProgressReports
 
@@ -13,7 +14,7 @@ from quorate.executor.worker_process.reporting.progress_reports import ProgressR
 class TaskContext:
     """The source of a task's `Context`, and the `ForeignTask` that a foreign handler receives.
 
-    `fields` are the task's fields as received. `is_cancelled` returns whether the task has been interrupted.
+    `fields` is the `Task` as a list. `is_cancelled` returns whether the task has been interrupted.
     """
 
     __slots__ = ("_context", "_number", "_reports", "fields", "is_cancelled")
@@ -44,7 +45,7 @@ class TaskContext:
 
     @property
     def trace(self) -> str:
-        return traceparent_here(self.fields[-2])
+        return traceparent_here(self.fields[TRACE])
 
     def progress(self, done: float, total: float | None, note: str) -> None:
         """Report progress, as `Context.progress` does."""

@@ -14,19 +14,20 @@ from typing import Any
 
 from quorate.executor import traces
 from quorate.executor.handlers.guarantee import checked_handler
+from quorate.executor.ipc.task_fields import TRACE
 from quorate.executor.worker_process.calls import HandlerCall
 
 
 def traced(call: HandlerCall, task: Sequence[Any]) -> Callable[..., Any]:
     """Return the function of `call`, wrapped in a span if needed. `task` holds the fields of an `executor.Task`."""
-    if not (task[-2] and traces.is_loaded()):
+    if not (task[TRACE] and traces.is_loaded()):
         return call.function
     return _within(call, partial(_span, task))
 
 
 def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[..., Any]:
     """Return the function of a batch handler, wrapped in one span for each task that needs one."""
-    chosen = [task for task in tasks if task[-2]]
+    chosen = [task for task in tasks if task[TRACE]]
     if not (chosen and traces.is_loaded()):
         return call.function
 

@@ -53,19 +53,19 @@ class BatchRun:
             _, _, _, _, arguments, _, _, lease, expires_ms, *_ = task
             context = TaskContext(number, task, services.side.reports, partial(is_cancelled, number))
             try:
-                one = self._call.batch_item(arguments, context.make())
+                item = self._call.batch_item(arguments, context.make())
                 services.admit(len(calls), lease, expires_ms)
             except Exception as error:
                 services.results.fail(number, task, self._call, error, None, None, None)
                 continue
             self.members[number] = context
-            calls.append(one)
+            calls.append(item)
         if len(calls) < len(self._tasks):
-            services.results.flush_last()
+            services.results.flush_and_wait()
         now_s = time.monotonic()
         table.starts[0] = 0.0
         for row, number in enumerate(self.members):
-            table.begun = table.numbers[row] = number
+            table.last_started = table.numbers[row] = number
             table.starts[row] = now_s
         return calls
 
@@ -89,7 +89,7 @@ class BatchRun:
                 results.succeed(number, context.fields, value, sample, first_output)
             sample = first_output = None
             if results.held_bytes > FLUSH_BYTES:  # together they may exceed a frame, or the worker's memory limit
-                results.flush_last()
+                results.flush_and_wait()
 
     def raised(self, error: BaseException, why: Interrupt | None, sample: Sample | None, output: str | None) -> None:
         """Report the failure of the whole call for each task, and once to the `@on_failure` hooks."""

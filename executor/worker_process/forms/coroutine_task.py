@@ -1,4 +1,4 @@
-"""Runs one task in a worker's event loop and reports its result."""
+"""Runs one task in the event loop of a `LOOP` worker (`loop_form.py`), and reports its result."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from quorate.executor.worker_process.traced_call import traced
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoopServices:
-    """The shared state of a loop. `on_end` is called when a handler ends, and `on_time_over` at its timeout."""
+    """What all tasks of a loop share. `on_end` is called when a handler ends, and `on_timeout` at its timeout."""
 
     services: Services
     inbox: TaskInbox
     clocks: ThreadClocks
     on_end: Callable[[CoroutineTask], None]
-    on_time_over: Callable[[CoroutineTask], None]
+    on_timeout: Callable[[CoroutineTask], None]
 
 
 @dataclass(slots=True, eq=False)
@@ -37,7 +37,8 @@ class CoroutineTask:
 
     Attributes:
         row: The task's row in the slot table.
-        begun: The value of `TaskInbox.begun` if the task started while no other was running, and otherwise 0.
+        solo_start_count: The value of `TaskInbox.started_count` if the task started while no other was running, and
+            otherwise 0. If the count is still the same when the task ends, it ran alone and its measurement is exact.
         interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
     """
 
@@ -45,7 +46,7 @@ class CoroutineTask:
     number: int
     row: int
     fields: list[Any]
-    begun: int
+    solo_start_count: int
     capture: Capture = field(init=False)
     asyncio_task: asyncio.Task[None] | None = None
     call: HandlerCall | None = None
@@ -56,16 +57,16 @@ class CoroutineTask:
     _steps: MeasuredSteps | None = None
     _sample: Sample | None = None
     _timer: asyncio.TimerHandle | None = None
-    _is_inside: bool = False  # whether the handler is running and can be cancelled
+    _is_in_handler: bool = False  # whether the handler is running and can be cancelled
 
     def __post_init__(self) -> None:
         self.capture = self._loop.services.output.capture()
         self.capture.task = self.fields
 
     def interrupt(self, why: Interrupt) -> None:
-        """Cancel the handler. If it has not started yet, `_begin` sees `interrupted` and does not start it."""
+        """Cancel the handler. If it has not started yet, `_start_handler` sees `interrupted` and does not start it."""
         self.interrupted = why
-        if self._is_inside and self.asyncio_task is not None:
+        if self._is_in_handler and self.asyncio_task is not None:
             self.asyncio_task.cancel()
 
     async def run(self) -> None:
@@ -73,13 +74,13 @@ class CoroutineTask:
         services = self._loop.services
         services.output.enter(self.capture)
         try:
-            self._value = await self._begin()
+            self._value = await self._start_handler()
         except BaseException as error:
             self._error = error
         # The handler has ended, so a later crash of the process is not attributed to this task.
         services.table.starts[self.row] = 0.0
         services.leases.leave(self.row)
-        self._is_inside = False
+        self._is_in_handler = False
         if self._timer is not None:
             self._timer.cancel()
         if self._steps is not None:
@@ -88,7 +89,7 @@ class CoroutineTask:
             self._context.end()
         self._loop.on_end(self)
 
-    def _begin(self) -> Steps:
+    def _start_handler(self) -> Steps:
         """Create the handler's coroutine and start its timer."""
         services = self._loop.services
         _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
@@ -104,8 +105,8 @@ class CoroutineTask:
         coroutine = traced(call, self.fields)(*args, **kwargs)
         if call.timeout_s is not None:
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(call.timeout_s, self._loop.on_time_over, self)
-        self._is_inside = True
+            self._timer = loop.call_later(call.timeout_s, self._loop.on_timeout, self)
+        self._is_in_handler = True
         if call.pace.left > 0:
             return Steps(coroutine, services.fork_guard)
         self._steps = MeasuredSteps(coroutine, services.fork_guard, self._loop.clocks)
@@ -126,7 +127,7 @@ class CoroutineTask:
             run_queue_s=steps.run_queue_s,
             io_s=0.0 if self._context is None else min(self._context.io_s, steps.wall_s),
             step_s=steps.longest_s,
-            exact=self.begun == self._loop.inbox.begun,
+            exact=self.solo_start_count == self._loop.inbox.started_count,
         )
         self.call.pace.learn(sample, time.monotonic())
         return sample

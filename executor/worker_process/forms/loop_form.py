@@ -1,6 +1,6 @@
 """The `LOOP` form of a worker: runs `async def` handlers concurrently in an event loop on the main thread.
 
-The side thread passes its requests into the loop and watches that the loop is responsive. If the loop is blocked for
+The side thread (`side_thread.py`) passes the node's commands into the loop and watches it. If the loop is blocked for
 five seconds, the stacks are dumped to the real stderr, and the heartbeat names the blocking task so that the node kills
 the process. A coroutine that does not stop within five seconds of an interrupt is abandoned, as in the `THREADS` form.
 """
@@ -26,7 +26,7 @@ from quorate.executor.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.worker_process.services import Services
 
-LOOK_S = 0.5
+TICK_S = 0.5
 STUCK_S = 5.0
 NO_TASK_EXIT_CODE = 71  # the loop is blocked, but not by a running task
 
@@ -34,10 +34,10 @@ NO_TASK_EXIT_CODE = 71  # the loop is blocked, but not by a running task
 class LoopForm:
     """Runs tasks in an event loop. `stuck` is the number of the task that blocks the loop, or 0.
 
-    The side thread calls `recall`, `cancel`, `resize` and `look`. Everything else runs on the loop's thread.
+    The side thread calls `recall`, `cancel`, `resize` and `tick`. Everything else runs on the loop's thread.
     """
 
-    looks_every_s = LOOK_S
+    tick_interval_s = TICK_S
 
     def __init__(self, services: Services, *, slots: int) -> None:
         self.stuck = 0
@@ -48,16 +48,16 @@ class LoopForm:
         self._loop = asyncio.new_event_loop()
         self._inbox = TaskInbox()
         self._shared = LoopServices(
-            services=services, inbox=self._inbox, clocks=ThreadClocks(), on_end=self._end, on_time_over=self._time_over
+            services=services, inbox=self._inbox, clocks=ThreadClocks(), on_end=self._end, on_timeout=self._on_timeout
         )
         self._running: dict[int, CoroutineTask] = {}
         self._abandoned: dict[int, CoroutineTask] = {}
-        self._free = list(range(SLOTS_MAX))
+        self._free_rows = list(range(SLOTS_MAX))
         self._flush_is_due = False
         self._is_closing = False
-        self._over: asyncio.Future[None] = self._loop.create_future()
-        self._turns = 0
-        self._seen = (0, 0)  # `_turns` at the last look, and the number of looks since it changed
+        self._finished: asyncio.Future[None] = self._loop.create_future()
+        self._pulses = 0
+        self._last_tick = (0, 0)  # `_pulses` at the last tick, and the number of ticks since it changed
 
     @property
     def abandoned(self) -> int:
@@ -66,9 +66,9 @@ class LoopForm:
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
         self._loop.add_reader(self._services.data, self._receive)
-        self._turn()
-        self._loop.run_until_complete(self._over)
-        self._results.flush_last()
+        self._pulse()
+        self._loop.run_until_complete(self._finished)
+        self._results.flush_and_wait()
 
     def wait_for(self, awaitable: Any) -> object:
         """Run a hook's awaitable to completion in the handlers' loop."""
@@ -83,7 +83,7 @@ class LoopForm:
     def recall(self, numbers: list[int]) -> list[int]:
         with self._inbox.lock:
             recalled = self._inbox.recall(numbers)
-        self._loop.call_soon_threadsafe(self._begin_more)
+        self._loop.call_soon_threadsafe(self._start_waiting)
         return recalled
 
     def cancel(self, number: int) -> None:
@@ -91,14 +91,14 @@ class LoopForm:
 
     def resize(self, slots: int) -> None:
         self._slots = slots
-        self._loop.call_soon_threadsafe(self._begin_more)
+        self._loop.call_soon_threadsafe(self._start_waiting)
 
-    def look(self, now_s: float) -> None:
+    def tick(self, now_s: float) -> None:
         """Detect a blocked loop. Counting calls, not seconds, keeps a suspended process from appearing stuck."""
-        turns, looks = self._seen
-        looks = looks + 1 if turns == self._turns else 0
-        self._seen = (self._turns, looks)
-        if looks < STUCK_S / LOOK_S:
+        pulses, stalled_ticks = self._last_tick
+        stalled_ticks = stalled_ticks + 1 if pulses == self._pulses else 0
+        self._last_tick = (self._pulses, stalled_ticks)
+        if stalled_ticks < STUCK_S / TICK_S:
             self.stuck = 0
             return
         if not self.stuck:
@@ -120,27 +120,28 @@ class LoopForm:
         for first, tasks in self._services.batches(self._reader.feed(data)):
             with self._inbox.lock:
                 self._inbox.add(first, tasks)
-        self._begin_more()
+        self._start_waiting()
 
-    def _begin_more(self) -> None:
+    def _start_waiting(self) -> None:
+        """Start as many waiting tasks as there are free slots, and end `serve` if no work is left."""
         with self._inbox.lock:
             waiting = len(self._inbox.waiting)
-            count = min(self._slots - len(self._running), len(self._free), waiting)
-            begun = [self._inbox.take() for _ in range(count)]
-            alone = self._inbox.begun if count == 1 and not self._running else 0
+            count = min(self._slots - len(self._running), len(self._free_rows), waiting)
+            starting = [self._inbox.take() for _ in range(count)]
+            solo_start_count = self._inbox.started_count if count == 1 and not self._running else 0
         now_s = time.monotonic()
-        for number, fields in begun:
-            row = heapq.heappop(self._free)
+        for number, fields in starting:
+            row = heapq.heappop(self._free_rows)
             self._table.starts[row] = now_s
             self._table.numbers[row] = number
-            self._table.begun = number
-            task = self._running[number] = CoroutineTask(self._shared, number, row, fields, alone)
+            self._table.last_started = number
+            task = self._running[number] = CoroutineTask(self._shared, number, row, fields, solo_start_count)
             task.asyncio_task = self._loop.create_task(task.run())
-        if self._is_closing and not self._running and not self._inbox.waiting and not self._over.done():
-            self._over.set_result(None)
+        if self._is_closing and not self._running and not self._inbox.waiting and not self._finished.done():
+            self._finished.set_result(None)
 
     def _end(self, task: CoroutineTask) -> None:
-        heapq.heappush(self._free, task.row)
+        heapq.heappush(self._free_rows, task.row)
         if self._abandoned.pop(task.number, None) is None:
             task.send_result()
             del self._running[task.number]
@@ -159,18 +160,19 @@ class LoopForm:
         self._flush_is_due = False
         with contextlib.suppress(OSError):  # the node is gone: the side thread ends the process
             self._results.flush()
-        self._begin_more()
+        self._start_waiting()
 
-    def _turn(self) -> None:
-        self._turns += 1
-        self._loop.call_later(LOOK_S / 2, self._turn)
+    def _pulse(self) -> None:
+        """Advance a counter periodically, from which `tick` sees that the loop is not blocked."""
+        self._pulses += 1
+        self._loop.call_later(TICK_S / 2, self._pulse)
 
     def _cancel(self, number: int) -> None:
         task = self._running.get(number)
         if task is not None:
             self._interrupt(task, TaskCancelled)
 
-    def _time_over(self, task: CoroutineTask) -> None:
+    def _on_timeout(self, task: CoroutineTask) -> None:
         self._interrupt(task, TimeLimitExceeded)
 
     def _interrupt(self, task: CoroutineTask, why: Interrupt) -> None:

@@ -4,8 +4,9 @@ Python runs signal handlers on the main thread, between bytecodes or in an inter
 see which task is running, so a late signal never interrupts another task. A task is interrupted at most once; if it
 swallows the exception, the node kills the process.
 
-A coroutine is first cancelled, and the exception is raised only if it is still running half a second later. A foreign
-handler cannot receive exceptions, so the side thread calls its own interrupt function.
+A coroutine is first cancelled, and the exception is raised only if it is still running half a second later. A *foreign*
+handler, such as one in Java or C, cannot receive exceptions. The worker's side thread calls that handler's own
+interrupt function instead.
 """
 
 from __future__ import annotations
@@ -41,11 +42,11 @@ class MainThreadInterrupt:
         self.running = 0
         self.interrupted = 0
         self.why: Interrupt = TaskCancelled
-        self.is_ticking = False  # the timer is set
+        self.is_timer_set = False  # the timer is set
         self._deadline_s = math.inf
-        self._limited = 0  # the task that the deadline belongs to
+        self._deadline_task = 0  # the task that the deadline belongs to
         self._cancelled = 0
-        self._foreign: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
+        self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
         self._coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
         self._main = threading.main_thread().ident or 0
         signal.signal(signal.SIGALRM, self._on_timer)
@@ -55,48 +56,48 @@ class MainThreadInterrupt:
         """Interrupt the task if it is running. The side thread calls this while no other task can start."""
         if self.running != number:
             return
-        if self._foreign is not None:
+        if self._foreign_interrupt is not None:
             self._interrupt_foreign(TaskCancelled)
         else:
             self._cancelled = number
             signal.pthread_kill(self._main, signal.SIGUSR1)
 
     @property
-    def is_watched(self) -> bool:
-        """Whether a foreign handler has a deadline, so that `look` must be called frequently."""
-        return self._foreign is not None and self._deadline_s < math.inf
+    def has_foreign_deadline(self) -> bool:
+        """Whether a foreign handler has a deadline, so that `tick` must be called frequently."""
+        return self._foreign_interrupt is not None and self._deadline_s < math.inf
 
-    def look(self, now_s: float) -> None:
+    def tick(self, now_s: float) -> None:
         """Interrupt a foreign handler at its timeout. The side thread calls this while no other task can start."""
-        if self.is_watched and now_s >= self._deadline_s and self.running == self._limited:
+        if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._deadline_task:
             self._interrupt_foreign(TimeLimitExceeded)
 
     def _interrupt_foreign(self, why: Interrupt) -> None:
-        if self._foreign is not None and self.interrupted != self._limited:
-            self.why, self.interrupted = why, self._limited
-            self._foreign(self._main)
+        if self._foreign_interrupt is not None and self.interrupted != self._deadline_task:
+            self.why, self.interrupted = why, self._deadline_task
+            self._foreign_interrupt(self._main)
 
-    def limit(self, timeout_s: float | None, foreign: Callable[[int], None] | None = None) -> None:
+    def set_timeout(self, timeout_s: float | None, foreign: Callable[[int], None] | None = None) -> None:
         """Set or clear the running task's timeout. `foreign` is the interrupt function of a foreign handler.
 
         Consecutive short tasks share one timer, which is set again only after it fires or for an earlier deadline.
         """
-        self._limited, self._foreign = self.running, foreign
+        self._deadline_task, self._foreign_interrupt = self.running, foreign
         if foreign is not None:
             self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
             return
         if timeout_s is None:
             self._deadline_s = math.inf
-            if self.is_ticking:
-                self.is_ticking = False
+            if self.is_timer_set:
+                self.is_timer_set = False
                 signal.setitimer(signal.ITIMER_REAL, 0)
             return
-        last_s, self._deadline_s = self._deadline_s, time.monotonic() + timeout_s
-        if not self.is_ticking or last_s > self._deadline_s:
+        previous_s, self._deadline_s = self._deadline_s, time.monotonic() + timeout_s
+        if not self.is_timer_set or previous_s > self._deadline_s:
             self._set_timer(timeout_s)
 
     def _set_timer(self, after_s: float) -> None:
-        self.is_ticking = True
+        self.is_timer_set = True
         signal.setitimer(signal.ITIMER_REAL, after_s)
 
     def attach(self, coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None) -> None:
@@ -106,19 +107,19 @@ class MainThreadInterrupt:
     def close(self) -> None:
         """Disable interrupts in a process that a handler has forked."""
         self.running = 0
-        self.is_ticking = False
+        self.is_timer_set = False
 
     def _on_cancel(self, signal_number: int, frame: FrameType | None) -> None:
         if self.running and self.running == self._cancelled:
             self._interrupt(TaskCancelled)
 
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:
-        self.is_ticking = False
-        if not self.running or self.running != self._limited or self._deadline_s == math.inf:
+        self.is_timer_set = False
+        if not self.running or self.running != self._deadline_task or self._deadline_s == math.inf:
             return  # a task that has just started sets the timer itself
-        rest_s = self._deadline_s - time.monotonic()
-        if rest_s > 0:
-            self._set_timer(rest_s)
+        remaining_s = self._deadline_s - time.monotonic()
+        if remaining_s > 0:
+            self._set_timer(remaining_s)
         else:
             self._interrupt(TimeLimitExceeded)
 

@@ -1,7 +1,8 @@
 """The `PROCESS` form of a worker: runs one task, or one call of a batch handler, at a time on the main thread.
 
-The side thread recalls and interrupts tasks under the lock that the main thread takes to start one. Each task is
-therefore either run or recalled, never both and never neither.
+The node can *recall* a task that has not started, to run it elsewhere. The side thread, which receives the node's
+commands, recalls and interrupts tasks under the lock that the main thread takes to start one. Each task is therefore
+either run or recalled, never both and never neither.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from quorate.executor.waiting import tell_waiting_by
 from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall
 from quorate.executor.worker_process.forms.batch_run import BatchRun
 from quorate.executor.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS, MainThreadInterrupt
-from quorate.executor.worker_process.lazy_results import await_with
+from quorate.executor.worker_process.lazy_results import set_awaitable_runner
 from quorate.executor.worker_process.reporting.batch_outcomes import values_of
 from quorate.executor.worker_process.reporting.meter import Meter
 from quorate.executor.worker_process.reporting.result_sender import FLUSH_BYTES
@@ -27,12 +28,12 @@ from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 FLUSH_S = 0.002
-WATCH_S = 0.05  # maximum delay in enforcing a foreign handler's timeout
-IDLE_S = 0.5
+TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing a foreign handler's timeout
+IDLE_TICK_S = 0.5
 
 
 class ProcessForm:
-    """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `look`."""
+    """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
 
     stuck = 0  # not needed, because the node sees the task's run time in the slot table
     abandoned = 0
@@ -41,24 +42,24 @@ class ProcessForm:
         self._services = services
         self._results = services.results
         self._interrupt = MainThreadInterrupt()
-        services.fork_guard.on_copy.append(self._interrupt.close)
+        services.fork_guard.on_fork.append(self._interrupt.close)
         self._capture = services.output.capture()
         self._meter = Meter(is_alone=True)
         self._lock = threading.Lock()
         self._recalled: set[int] = set()
-        self._last = 0  # the highest task number that has started
+        self._last_started = 0  # the highest task number that has started
         self._current: HandlerCall | None = None
         self._batch: BatchRun | None = None
         self._sample: Sample | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         tell_waiting_by(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
-        await_with(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
+        set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:
         """Run tasks until the input is closed."""
         for first, tasks in self._services.receive():
             self._run(first, tasks)
-        self._results.flush_last()
+        self._results.flush_and_wait()
 
     def wait_for(self, awaitable: Awaitable[Any]) -> Any:
         """Run an awaitable to completion. Hooks and handlers share one loop, so they can share connections."""
@@ -75,13 +76,13 @@ class ProcessForm:
                     self._loop.run_until_complete(task)
 
     @property
-    def looks_every_s(self) -> float:
-        return WATCH_S if self._interrupt.is_watched else IDLE_S
+    def tick_interval_s(self) -> float:
+        return TIMEOUT_TICK_S if self._interrupt.has_foreign_deadline else IDLE_TICK_S
 
     def recall(self, numbers: list[int]) -> list[int]:
         """Recall and return the tasks that have not started. Also flush results, as the current task may be slow."""
         with self._lock:
-            recalled = [number for number in numbers if number > self._last]
+            recalled = [number for number in numbers if number > self._last_started]
             self._recalled.update(recalled)
         self._results.flush()
         return recalled
@@ -99,12 +100,13 @@ class ProcessForm:
     def resize(self, slots: int) -> None:
         """Do nothing, because this form always has one slot."""
 
-    def look(self, now_s: float) -> None:
+    def tick(self, now_s: float) -> None:
         with self._lock:
-            self._interrupt.look(now_s)
+            self._interrupt.tick(now_s)
         self._results.flush()
 
     def _run(self, first: int, tasks: list[list[Any]]) -> None:
+        """Run tasks that were received together, continuing after an interrupt that arrives outside a handler."""
         waiting = enumerate(tasks, first)
         self._services.output.everywhere = self._capture
         while True:
@@ -114,12 +116,13 @@ class ProcessForm:
             except INTERRUPTS as interrupt:  # raised just before the handler started or just after it ended
                 self._services.table.starts[0] = 0.0
                 self._services.leases.leave(0)
-                self._end_raised(self._last, tasks[self._last - first], interrupt)
+                self._report_failure(self._last_started, tasks[self._last_started - first], interrupt)
         self._services.output.everywhere = None
         self._capture.take()
         self._results.flush()
 
     def _run_each(self, waiting: Iterator[tuple[int, list[Any]]]) -> None:
+        """Run the tasks in order. This is the hot path, so attributes are bound to locals and plain calls inlined."""
         services, results, interrupt, lock = self._services, self._results, self._interrupt, self._lock
         numbers, starts, capture = services.table.numbers, services.table.starts, self._capture
         leases, fork_guard, recalled = services.leases, services.fork_guard, self._recalled
@@ -136,7 +139,7 @@ class ProcessForm:
                 if recalled and number in recalled:
                     recalled.discard(number)
                     continue
-                self._last = interrupt.running = number
+                self._last_started = interrupt.running = number
             capture.task = task
             _, _, _, name, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
             numbers[0] = number
@@ -153,12 +156,12 @@ class ProcessForm:
                     services.admit(0, lease, expires_ms)
                 pace = call.pace
                 pace.left -= 1
-                if call.is_plain and pace.left > 0 and not (trace or interrupt.is_ticking):
+                if call.is_plain and pace.left > 0 and not (trace or interrupt.is_timer_set):
                     value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
                 else:
                     value = self._call(call, number, task, is_measured=pace.left <= 0)
-                if fork_guard.is_copy:
-                    fork_guard.leave()  # before touching any shared state
+                if fork_guard.is_child:
+                    fork_guard.exit_child()  # before touching any shared state
                 starts[0] = 0.0
                 interrupt.running = 0
                 if lease:
@@ -172,14 +175,15 @@ class ProcessForm:
                     sample, self._sample = self._sample, None
                     results.succeed(number, task, value, sample, capture.take())
             except BaseException as error:
-                if fork_guard.is_copy:
-                    fork_guard.leave()  # before touching any shared state
+                if fork_guard.is_child:
+                    fork_guard.exit_child()  # before touching any shared state
                 starts[0] = 0.0
                 interrupt.running = 0
                 leases.leave(0)
-                self._end_raised(number, task, error)
+                self._report_failure(number, task, error)
 
     def _call(self, call: HandlerCall, number: int, task: list[Any], *, is_measured: bool) -> Any:
+        """Call a handler that needs a context, a timeout, a trace span, an event loop or a measurement."""
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
         context = TaskContext(number, task, self._services.side.reports, lambda: interrupt.interrupted == number)
         args, kwargs = call.bind(context)
@@ -187,13 +191,13 @@ class ProcessForm:
         if is_measured:
             self._meter.begin()
         try:
-            interrupt.limit(call.timeout_s, call.interrupt)
+            interrupt.set_timeout(call.timeout_s, call.interrupt)
             if call.is_async:
                 return self.wait_for(self._interruptible(function(*args, **kwargs)))
             return function(*args, **kwargs)
         finally:
-            if fork_guard.is_copy:
-                fork_guard.leave()
+            if fork_guard.is_child:
+                fork_guard.exit_child()
             self._services.table.starts[0] = 0.0
             if is_measured:
                 self._sample = self._meter.end(io_s=context.io_s)
@@ -208,9 +212,11 @@ class ProcessForm:
         with self._lock:
             interrupt.running = 0
             tasks = [first, *others]
-            batch = self._batch = BatchRun(self._services, call, [one for one in tasks if one[0] not in self._recalled])
+            batch = self._batch = BatchRun(
+                self._services, call, [each for each in tasks if each[0] not in self._recalled]
+            )
             self._recalled.difference_update(number for number, _ in tasks)
-            self._last = tasks[-1][0]
+            self._last_started = tasks[-1][0]
         calls = batch.begin(lambda: interrupt.interrupted >= first[0])
         if calls:
             number = next(iter(batch.members))
@@ -223,11 +229,11 @@ class ProcessForm:
                     interrupt.running = number
                     if batch.is_cancelled:
                         interrupt.cancel(number)
-                    interrupt.limit(call.timeout_s)
+                    interrupt.set_timeout(call.timeout_s)
                     value = self.wait_for(self._interruptible(function(calls))) if call.is_async else function(calls)
                 finally:
-                    if fork_guard.is_copy:
-                        fork_guard.leave()  # before touching any shared state
+                    if fork_guard.is_child:
+                        fork_guard.exit_child()  # before touching any shared state
                     interrupt.running = 0
                 outcome = values_of(call.handler, value, len(calls))
             except BaseException as error:
@@ -255,7 +261,7 @@ class ProcessForm:
         finally:
             self._interrupt.attach(None)
 
-    def _end_raised(self, number: int, task: list[Any], error: BaseException) -> None:
+    def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
         why = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None

@@ -32,8 +32,8 @@ class Steps:
         try:
             return self._coroutine.send(None)
         finally:
-            if self._fork_guard.is_copy:
-                self._fork_guard.leave()
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
 
     def send(self, value: Any) -> Any:
         return self._step(self._coroutine.send, value)
@@ -48,8 +48,8 @@ class Steps:
         try:
             return step(*args)
         finally:
-            if self._fork_guard.is_copy:
-                self._fork_guard.leave()
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
 
 
 class MeasuredSteps(Steps):
@@ -74,16 +74,16 @@ class MeasuredSteps(Steps):
         return self._step(self._coroutine.send, None)
 
     def _step(self, step: Callable[..., Any], *args: Any) -> Any:
-        begun = self._clocks.begin()
+        start = self._clocks.begin()
         if self._started_s is None:
-            self._started_s = begun.wall_s
+            self._started_s = start.wall_s
         try:
             return step(*args)
         finally:
-            if self._fork_guard.is_copy:
-                self._fork_guard.leave()
-            wall_s, cpu_s, run_queue_s = self._clocks.since(begun)
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
+            wall_s, cpu_s, run_queue_s = self._clocks.since(start)
             self.cpu_s += cpu_s
             self.run_queue_s += run_queue_s
             self.longest_s = max(self.longest_s, wall_s - run_queue_s)
-            self.wall_s = begun.wall_s + wall_s - self._started_s
+            self.wall_s = start.wall_s + wall_s - self._started_s

@@ -8,12 +8,12 @@ from typing import Any
 
 
 class TaskInbox:
-    """The queued tasks. Callers must hold `lock`. `begun` counts all tasks that have been taken to run."""
+    """The queued tasks. Callers must hold `lock`. `started_count` counts all tasks that have been taken to run."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.waiting: deque[tuple[int, list[Any]]] = deque()
-        self.begun = 0
+        self.started_count = 0
         self._recalled: set[int] = set()  # tasks that were recalled before they arrived
         self._received = 0  # the highest task number received
 
@@ -27,16 +27,16 @@ class TaskInbox:
 
     def take(self) -> tuple[int, list[Any]]:
         """Remove and return the oldest task."""
-        self.begun += 1
+        self.started_count += 1
         return self.waiting.popleft()
 
     def recall(self, numbers: list[int]) -> list[int]:
         """Recall and return the tasks in `numbers` that have not started, including any that have not arrived."""
-        asked = set(numbers)
-        found = [number for number, _ in self.waiting if number in asked]
-        kept = [each for each in self.waiting if each[0] not in asked]
+        requested = set(numbers)
+        found = [number for number, _ in self.waiting if number in requested]
+        remaining = [each for each in self.waiting if each[0] not in requested]
         self.waiting.clear()
-        self.waiting.extend(kept)
+        self.waiting.extend(remaining)
         not_received = [number for number in numbers if number > self._received]
         self._recalled.update(not_received)
         return found + not_received

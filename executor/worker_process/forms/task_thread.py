@@ -1,8 +1,8 @@
 """One thread of the `THREADS` form, which runs tasks and can be interrupted by other threads.
 
 `PyThreadState_SetAsyncExc` raises an exception in another thread at its next bytecode, which may be just after the
-handler has returned. A thread is therefore interrupted only while it is *open*, under the lock, and once per task.
-Closing it withdraws a pending exception, and `run` catches one that arrives between the handler's end and the closing.
+handler has returned. A thread is therefore interrupted only while `is_interruptible` is set, under the lock, and once
+per task. `_block_interrupts` withdraws a pending exception, and `run` catches one that arrives just before that.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from quorate.executor.ipc.task_fields import EXPIRES_MS, HANDLER, KIND, LEASE
 from quorate.executor.task import Sample
 from quorate.executor.worker_process.call_here import raise_in, withdraw_interrupt
 from quorate.executor.worker_process.calls import HandlerCall, Interrupt
@@ -26,14 +27,14 @@ from quorate.executor.worker_process.traced_call import traced
 
 
 class TaskThread:
-    """A thread that runs `work`, and calls `watch` whenever it starts a task with a timeout.
+    """A thread that runs `work`, and calls `watch_timeouts` whenever it starts a task with a timeout.
 
     Callers of `assign` and `interrupt` must hold the lock of `inbox`.
 
     Attributes:
         row: The thread's row in the slot table.
         is_brief: Whether the current task is expected to cost less than a thread switch.
-        is_open: Whether the handler is running and can be interrupted.
+        is_interruptible: Whether the handler is running and can be interrupted.
         interrupted: The interrupt that the current task received, if any.
         is_abandoned: Whether the task ignored its interrupt, so that another thread took over the slot.
     """
@@ -45,7 +46,7 @@ class TaskThread:
         inbox: TaskInbox,
         *,
         work: Callable[[TaskThread], None],
-        watch: Callable[[], None],
+        watch_timeouts: Callable[[], None],
     ) -> None:
         self.row = row
         self.number = 0
@@ -53,60 +54,60 @@ class TaskThread:
         self.call: HandlerCall | None = None
         self.capture = services.output.capture()
         self.deadline_s = math.inf
-        self.is_open = False
+        self.is_interruptible = False
         self.is_brief = False
         self.is_abandoned = False
         self.interrupted: Interrupt | None = None
         self.interrupted_s = 0.0
-        self._services, self._inbox, self._watch = services, inbox, watch
+        self._services, self._inbox, self._watch_timeouts = services, inbox, watch_timeouts
         self._table, self._leases, self._lock = services.table, services.leases, inbox.lock
         self._is_alone = False
-        self._begun = 0
+        self._started_count = 0
         self._sample: Sample | None = None
-        self._wanted = threading.Lock()  # held while there is nothing to do
-        self._wanted.acquire()
+        self._wakeup = threading.Lock()  # held while there is nothing to do
+        self._wakeup.acquire()
         self._thread = threading.Thread(target=work, args=(self,), name=f"task-{row}", daemon=True)
 
     def start(self) -> None:
         self._thread.start()
 
-    def rest(self) -> None:
+    def park(self) -> None:
         """Block until `wake` is called."""
-        self._wanted.acquire()
+        self._wakeup.acquire()
 
     def wake(self) -> None:
-        """End one call of `rest`. Any thread can call this."""
-        self._wanted.release()
+        """End one call of `park`. Any thread can call this."""
+        self._wakeup.release()
 
     def assign(self, number: int, task: list[Any], *, is_alone: bool, is_brief: bool) -> None:
         """Set the thread's next task."""
         self.number, self.task, self.call = number, task, None
         self.interrupted, self.deadline_s = None, math.inf
-        self._is_alone, self._begun, self.is_brief = is_alone, self._inbox.begun, is_brief
+        self._is_alone, self._started_count, self.is_brief = is_alone, self._inbox.started_count, is_brief
 
     def interrupt(self, why: Interrupt, now_s: float) -> None:
         """Interrupt the current task with `why`, unless it has already been interrupted."""
         if self.interrupted is None:
             self.interrupted, self.interrupted_s = why, now_s
-            if self.is_open:
+            if self.is_interruptible:
                 if self.call is not None and self.call.interrupt is not None:
                     self.call.interrupt(self._thread.ident or 0)
                 else:
                     raise_in(self._thread.ident or 0, why)
 
-    def _open(self) -> None:
+    def _allow_interrupts(self) -> None:
         """Allow interrupts in this thread, and raise one that has already arrived."""
         with self._lock:
             if self.interrupted is not None:
                 raise self.interrupted
-            self.is_open = True
+            self.is_interruptible = True
 
-    def _close(self) -> None:
+    def _block_interrupts(self) -> None:
         """Block further interrupts, and stop attributing a crash of the process to this task."""
         with self._lock:
-            if self.is_open and self.interrupted is not None:
+            if self.is_interruptible and self.interrupted is not None:
                 withdraw_interrupt()
-            self.is_open = False
+            self.is_interruptible = False
             self._table.starts[self.row] = 0.0
             self._leases.leave(self.row)
 
@@ -118,17 +119,17 @@ class TaskThread:
         has_returned = False
         try:
             try:
-                self._open()
+                self._allow_interrupts()
                 value = self._call(number, task, meter)
                 has_returned = True
             except BaseException as raised:
                 error = raised
-            self._close()
+            self._block_interrupts()
         except INTERRUPTS as interrupt:
-            # The interrupt arrived between the handler's end and the closing. There is only one per task, so the second
-            # `_close` is safe.
+            # The interrupt arrived between the handler's end and `_block_interrupts`. There is only one per task, so
+            # the second call is safe.
             error = error if error is not None or has_returned else interrupt
-            self._close()
+            self._block_interrupts()
         if self.is_abandoned:
             return
         results, output = self._services.results, self.capture.take()
@@ -140,17 +141,17 @@ class TaskThread:
 
     def _call(self, number: int, task: list[Any], meter: Meter) -> Any:
         services = self._services
-        self.call = call = services.find_call(self.row, task[3], task[5])
+        self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
         context = TaskContext(number, task, services.side.reports, lambda: self.interrupted is not None)
         args, kwargs = call.bind(context)
         function = traced(call, task)
-        if task[7] or task[8]:
-            services.admit(self.row, task[7], task[8])
+        if task[LEASE] or task[EXPIRES_MS]:
+            services.admit(self.row, task[LEASE], task[EXPIRES_MS])
         call.pace.left -= 1
         is_measured = call.pace.left <= 0
         if call.timeout_s is not None:
             self.deadline_s = time.monotonic() + call.timeout_s
-            self._watch()
+            self._watch_timeouts()
         if is_measured:
             meter.begin()
         try:
@@ -158,10 +159,10 @@ class TaskThread:
                 return asyncio.run(function(*args, **kwargs))
             return function(*args, **kwargs)
         finally:
-            if services.fork_guard.is_copy:
-                services.fork_guard.leave()  # before touching any shared state
+            if services.fork_guard.is_child:
+                services.fork_guard.exit_child()  # before touching any shared state
             if is_measured:
-                is_exact = self._is_alone and self._inbox.begun == self._begun
+                is_exact = self._is_alone and self._inbox.started_count == self._started_count
                 self._sample = meter.end(io_s=context.io_s, probe_s=services.side.probe_s, exact=is_exact)
                 call.pace.learn(self._sample, time.monotonic())
             context.end()

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from quorate.executor.errors import RetryLater
 from quorate.executor.retries import as_shared
 from quorate.executor.task import Outcome, Status
-from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall, Interrupt, InvalidCall, ending
+from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall, Interrupt, InvalidCall, describe_failure
 
 
 class InvalidResults(InvalidCall):
@@ -39,7 +39,7 @@ def failed_call(call: HandlerCall, error: BaseException, why: Interrupt | None, 
     `RetryLater` is a request for all of them, so it does not make their next batches smaller. With
     `next_arguments`, it can be meant for only one of them, which is then isolated like the cause of any other error.
     """
-    status, text, trace, fault = ending(call.handler, call, error, NO_ARGUMENTS, why)
+    status, text, trace, fault = describe_failure(call.handler, call, error, NO_ARGUMENTS, why)
     outcome = Outcome(0, 0, status, error=text, traceback=trace, fault=fault)
     is_for_all = isinstance(error, RetryLater) and error.next_arguments is None
     is_shared = count > 1 and status is not Status.CANCELLED and not is_for_all

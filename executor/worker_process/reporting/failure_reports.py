@@ -27,34 +27,34 @@ from quorate.executor.worker_process.lazy_results import in_new_loop
 from quorate.executor.worker_process.reporting.output import Output
 
 WAITING_MAX = 100
-LAST_S = 2.0  # time to deliver queued reports when the process exits
+FINISH_TIMEOUT_S = 2.0  # time to deliver queued reports when the process exits
 
 
 class FailureReports:
-    """A queue of failures that any thread can add to. `untold` counts those dropped since the last warning."""
+    """A queue of failures that any thread can add to. `dropped` counts those dropped since the last warning."""
 
     def __init__(self, output: Output) -> None:
         self._output = output
         self._waiting: queue.Queue[tuple[Failure, Context]] = queue.Queue(WAITING_MAX)
         self._thread: threading.Thread | None = None
         self._starting = threading.Lock()
-        self.untold = 0
+        self.dropped = 0
 
     def run_failed(self, task: Sequence[Any], error: BaseException, status: Status, fault: Fault | None) -> None:
         """Report a failed or timed-out run, except for `RetryLater` and signature mismatches."""
-        is_free = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
-        if status in (Status.FAILED, Status.TIMED_OUT) and not is_free:
+        is_exempt = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
+        if status in (Status.FAILED, Status.TIMED_OUT) and not is_exempt:
             _, key, attempt, name, *_ = task
             handler = checked_handler(name) or name
-            self.tell(Failure(handler=handler, key=key, attempt=attempt, error=error))
+            self.report(Failure(handler=handler, key=key, attempt=attempt, error=error))
 
-    def tell(self, failure: Failure) -> None:
+    def report(self, failure: Failure) -> None:
         if not failure_hooks():
             return
         try:
             self._waiting.put_nowait((failure, copy_context()))
         except queue.Full:
-            self.untold += 1
+            self.dropped += 1
             return
         with self._starting:
             if self._thread is None:
@@ -62,18 +62,18 @@ class FailureReports:
                 self._thread.start()
 
     def finish(self) -> None:
-        """Wait up to `LAST_S` for the queued reports to be delivered."""
-        deadline = time.monotonic() + LAST_S
+        """Wait up to `FINISH_TIMEOUT_S` for the queued reports to be delivered."""
+        deadline = time.monotonic() + FINISH_TIMEOUT_S
         while self._waiting.unfinished_tasks and time.monotonic() < deadline:
             time.sleep(0.01)
 
     def _run(self) -> None:
         while True:
             failure, context = self._waiting.get()
-            untold, self.untold = self.untold, 0
-            if untold:
+            dropped, self.dropped = self.dropped, 0
+            if dropped:
                 print(
-                    f"{untold} failures were not reported to @on_failure, because the hooks are too slow",
+                    f"{dropped} failures were not reported to @on_failure, because the hooks are too slow",
                     file=sys.stderr,
                 )
             for hook in failure_hooks():
@@ -87,9 +87,9 @@ class FailureReports:
         capture.task = (0, failure.key, failure.attempt, failure.handler)
         self._output.enter(capture)
         try:
-            told = hook(failure)
-            if inspect.isawaitable(told):
-                in_new_loop(told)
+            returned = hook(failure)
+            if inspect.isawaitable(returned):
+                in_new_loop(returned)
         except BaseException:
             print(f"@on_failure {qualified_name(hook)} failed:", file=sys.stderr)
             traceback.print_exc()

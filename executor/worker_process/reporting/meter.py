@@ -12,7 +12,7 @@ import os
 import sys
 
 from quorate.executor.task import Sample
-from quorate.executor.worker_process.reporting.thread_clocks import Clocks, ThreadClocks, open_if_there
+from quorate.executor.worker_process.reporting.thread_clocks import Clocks, ThreadClocks, open_if_exists
 
 if sys.platform != "win32":  # Windows runs only handler tests, which do not need `resource`
     import resource
@@ -36,35 +36,35 @@ class Pace:
     contention between threads inflates the mean.
     """
 
-    __slots__ = ("_count", "_learned_s", "_least_s", "_mean_s", "is_brief", "left")
+    __slots__ = ("_count", "_last_sample_s", "_mean_s", "_min_s", "is_brief", "left")
 
     def __init__(self) -> None:
         self._count = 0
         self._mean_s: float | None = None
-        self._least_s = math.inf
-        self._learned_s = -math.inf
+        self._min_s = math.inf
+        self._last_sample_s = -math.inf
         self.is_brief = False
         self.left = 1
 
-    def surprise(self) -> None:
+    def record_slow_run(self) -> None:
         """Record that a task was unexpectedly slow, and measure `PROOF_COUNT` runs before trusting `is_brief` again."""
-        self._count, self._least_s, self.left, self.is_brief = ALWAYS_COUNT - PROOF_COUNT, math.inf, 1, False
+        self._count, self._min_s, self.left, self.is_brief = ALWAYS_COUNT - PROOF_COUNT, math.inf, 1, False
 
     def learn(self, sample: Sample, now_s: float) -> None:
         """Add a sample, excluding its wait for a core, and set the number of tasks until the next measurement."""
-        taken_s = sample.wall_s - sample.run_queue_s
+        run_s = sample.wall_s - sample.run_queue_s
         self._count += 1
-        mean_s = taken_s if self._mean_s is None else self._mean_s + MEAN_WEIGHT * (taken_s - self._mean_s)
+        mean_s = run_s if self._mean_s is None else self._mean_s + MEAN_WEIGHT * (run_s - self._mean_s)
         self._mean_s = mean_s
-        self._least_s = min(taken_s, self._least_s * LEAST_FADES)
-        self.is_brief = self._count >= ALWAYS_COUNT and self._least_s < BRIEF_S
-        is_often, self._learned_s = now_s - self._learned_s < OFTEN_S, now_s
+        self._min_s = min(run_s, self._min_s * LEAST_FADES)
+        self.is_brief = self._count >= ALWAYS_COUNT and self._min_s < BRIEF_S
+        is_frequent, self._last_sample_s = now_s - self._last_sample_s < OFTEN_S, now_s
         if self._count < ALWAYS_COUNT or mean_s >= LIGHT_S:
             self.left = 1
         elif mean_s >= BRIEF_S:
             self.left = LIGHT_EVERY
         else:
-            self.left = SELDOM_EVERY if is_often else BRIEF_EVERY
+            self.left = SELDOM_EVERY if is_frequent else BRIEF_EVERY
 
 
 def rss_bytes() -> int:
@@ -80,15 +80,15 @@ class Meter:
     def __init__(self, *, is_alone: bool) -> None:
         self._is_alone = is_alone
         self._clocks = ThreadClocks()
-        self._statm = open_if_there("/proc/self/statm") if is_alone else -1
-        self._begun = Clocks(0.0, 0.0, 0.0)
+        self._statm = open_if_exists("/proc/self/statm") if is_alone else -1
+        self._start = Clocks(0.0, 0.0, 0.0)
         self._rss = self._switches = 0
 
     def begin(self) -> None:
         self._rss = self._memory()
         if not self._is_alone:
             self._switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
-        self._begun = self._clocks.begin()
+        self._start = self._clocks.begin()
 
     def end(self, *, io_s: float = 0.0, probe_s: float = 0.0, exact: bool = True) -> Sample:
         """Return the sample for the run since `begin`. `exact` means that no other task ran in the process meanwhile.
@@ -96,7 +96,7 @@ class Meter:
         `probe_s` is the time that a thread waits for the GIL each time it wakes. Unless the sample is exact, that
         waiting is subtracted from the blocked time.
         """
-        wall_s, cpu_s, run_queue_s = self._clocks.since(self._begun)
+        wall_s, cpu_s, run_queue_s = self._clocks.since(self._start)
         blocked_s = wall_s - cpu_s - run_queue_s
         if probe_s > 0.0 and not exact:
             switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - self._switches

@@ -1,4 +1,4 @@
-"""Captures a task's output. The end of it is kept with the task, and each line is also sent to the node's log.
+"""Captures a task's output. Its tail is stored with the task, and each line is also sent to the node's log.
 
 `sys.stdout`, `sys.stderr` and the root logger write to the current capture. If tasks run concurrently, a context
 variable holds the capture of each thread or coroutine. Otherwise one capture applies to the whole process, which
@@ -22,7 +22,7 @@ OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
 class Capture:
-    """The end of one task's output. Any thread can write to it. `task` holds the task's fields as received."""
+    """The tail of one task's output. Any thread can write to it. `task` holds the task's fields as received."""
 
     __slots__ = ("_line", "_lines", "_lock", "task", "text")
 
@@ -33,10 +33,12 @@ class Capture:
         self._lock = threading.Lock()
 
     def keep(self, text: str) -> None:
+        """Append text to the task's stored output."""
         with self._lock:
             self.text = (self.text + text[-OUTPUT_BYTES_MAX:])[-OUTPUT_BYTES_MAX:]
 
     def print(self, text: str) -> None:
+        """Append text to the stored output, and write each completed line to the node's log."""
         self.keep(text)
         if self._lines is None:
             return

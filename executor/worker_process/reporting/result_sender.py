@@ -13,13 +13,14 @@ import threading
 from typing import Any
 
 from quorate.executor.ipc.frames import encode_frame
+from quorate.executor.ipc.task_fields import ARGUMENTS, HANDLER
 from quorate.executor.task import Fault, Sample, Status
 from quorate.executor.worker_process.calls import (
     NO_ARGUMENTS,
     HandlerCall,
     Interrupt,
     UnfinishedWork,
-    ending,
+    describe_failure,
     result_bytes,
 )
 from quorate.executor.worker_process.reporting.failure_reports import FailureReports
@@ -76,7 +77,7 @@ class ResultSender:
             self.done.append(number)
             return
         try:
-            result = result_bytes(task[3], value)
+            result = result_bytes(task[HANDLER], value)
         except UnfinishedWork as error:
             self.fail(number, task, None, error, None, sample, output)
         else:
@@ -93,7 +94,7 @@ class ResultSender:
         output: str | None,
     ) -> None:
         """Report that the task raised `error`. `why` is the interrupt that it received, if any."""
-        status, text, trace, fault = ending(task[3], call, error, task[4], why)
+        status, text, trace, fault = describe_failure(task[HANDLER], call, error, task[ARGUMENTS], why)
         self.end(number, status, error=text, trace=trace, sample=sample, output=output, fault=fault)
         self.failures.run_failed(task, error, status, fault)
 
@@ -101,7 +102,7 @@ class ResultSender:
         self, number: int, task: list[Any], call: HandlerCall | None, why: Interrupt, what: str, output: str | None
     ) -> None:
         """Report a task that ignores its interrupt. If it ends later, the caller adds it to `stopped`."""
-        status, text, _, fault = ending(task[3], call, why(), NO_ARGUMENTS, why)
+        status, text, _, fault = describe_failure(task[HANDLER], call, why(), NO_ARGUMENTS, why)
         text += f"; its {what} did not stop within {ABANDON_S:g} s and was abandoned"
         self.abandoned.append([number, status.value, None, text, None, None, output, fault])
         self.failures.run_failed(task, why(text), status, fault)
@@ -110,7 +111,7 @@ class ResultSender:
         """Send all results, or leave them to a thread that is already sending. Raises `OSError` if the node is gone."""
         if os.getpid() != self._pid:
             os._exit(0)  # a child that was forked without Python's fork hooks, such as by C code
-        while self._is_any_held:
+        while self._has_unsent:
             if not self._lock.acquire(blocking=False):
                 return
             try:
@@ -119,13 +120,13 @@ class ResultSender:
                 self._lock.release()
 
     @property
-    def _is_any_held(self) -> bool:
+    def _has_unsent(self) -> bool:
         return bool(self.done or self.ended or self.abandoned or self.stopped)
 
-    def flush_last(self) -> None:
+    def flush_and_wait(self) -> None:
         """Like `flush`, but wait until everything has been sent. Call this before the process exits."""
         with self._lock:
-            while self._is_any_held:
+            while self._has_unsent:
                 self._send()
 
     def _send(self) -> None:

@@ -30,9 +30,8 @@ class TaskLines:
     def logged(self, record: logging.LogRecord, task: LoggedTask | None) -> None:
         """Write a log record. `task` is `None` if the record was logged outside a task."""
         if task is not None:
-            record = logging.makeLogRecord(
-                vars(record) | {"task": task}
-            )  # a copy, because other log handlers share the original
+            # Make a copy, because other log handlers share the original.
+            record = logging.makeLogRecord(vars(record) | {"task": task})
         self.write(self.formatter.format(record))
 
     def write(self, line: str) -> None:

@@ -20,12 +20,11 @@ class TaskLog(logging.Handler):
     def __init__(self, output: Output) -> None:
         super().__init__()
         self._output = output
-        self.setFormatter(
-            logging.Formatter("%(levelname)s %(name)s: %(message)s")
-        )  # for the output that is kept with the task, which need not name it
+        # This format is for the output that is stored with the task, which need not name the task.
+        self.setFormatter(logging.Formatter("%(levelname)s %(name)s: %(message)s"))
 
     def emit(self, record: logging.LogRecord) -> None:
-        if _has_own_lines(logging.getLogger(record.name), self):
+        if _is_already_written(logging.getLogger(record.name), self):
             return
         try:
             output, task = self._output, self._output.current
@@ -54,16 +53,16 @@ class TaskLog(logging.Handler):
                     self.setLevel(handler.level)
                     root.addHandler(self)
                 else:
-                    handler.setStream(_AsItIs(self._output))
+                    handler.setStream(_PassThroughStream(self._output))
 
-    def in_copy(self) -> None:
+    def after_fork(self) -> None:
         """Stop capturing output in a process that a handler has forked."""
         self._output.remove()
         if self._output.lines is None:
             logging.getLogger().removeHandler(self)
 
 
-class _AsItIs(io.TextIOBase):
+class _PassThroughStream(io.TextIOBase):
     """A stream that captures and writes log lines without changing the application's format."""
 
     def __init__(self, output: Output) -> None:
@@ -88,7 +87,7 @@ def _has_no_format(handler: logging.Handler) -> bool:
     return formatter is None or (type(formatter) is logging.Formatter and formatter._fmt == logging.BASIC_FORMAT)
 
 
-def _has_own_lines(logger: logging.Logger | None, ours: logging.Handler) -> bool:
+def _is_already_written(logger: logging.Logger | None, task_log: logging.Handler) -> bool:
     """Return whether a stream handler on a non-root logger has already written the record."""
     while logger is not None and logger.parent is not None:
         if any(isinstance(each, logging.StreamHandler) for each in logger.handlers):

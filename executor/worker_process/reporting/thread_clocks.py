@@ -17,7 +17,7 @@ import threading
 import time
 from typing import NamedTuple
 
-TORN_S = 20e-6  # a reading takes about 3 µs; one this slow was preempted or had cache misses
+SLOW_READING_S = 20e-6  # a reading takes about 3 µs; one this slow was preempted or had cache misses
 READINGS_MAX = 4  # bounds the retries on a machine where every reading is slow
 _FILE_BYTES = 80  # three numbers
 
@@ -34,7 +34,7 @@ class ThreadClocks:
     """The clocks of the thread that creates this object. Only that thread may read them."""
 
     def __init__(self) -> None:
-        self._descriptor = open_if_there(f"/proc/self/task/{threading.get_native_id()}/schedstat")
+        self._descriptor = open_if_exists(f"/proc/self/task/{threading.get_native_id()}/schedstat")
         self._content = ctypes.create_string_buffer(_FILE_BYTES)
         if self._descriptor >= 0:
             self._read = ctypes.PyDLL(None).pread  # `os.pread` would release the GIL
@@ -45,30 +45,30 @@ class ThreadClocks:
 
         If every reading is slow, use the fastest, because a wait for a core during it would be charged to the task.
         """
-        least_s = math.inf
+        fastest_s = math.inf
         for _ in range(READINGS_MAX):
             started_s = time.perf_counter()
             run_queue_s = self._run_queue_s()
             cpu_s = time.thread_time()
             wall_s = time.perf_counter()
-            if wall_s - started_s < least_s:
-                least_s, best = wall_s - started_s, Clocks(wall_s, cpu_s, run_queue_s)
-            if least_s < TORN_S:
+            if wall_s - started_s < fastest_s:
+                fastest_s, best = wall_s - started_s, Clocks(wall_s, cpu_s, run_queue_s)
+            if fastest_s < SLOW_READING_S:
                 break
         return best
 
-    def since(self, begun: Clocks) -> Clocks:
-        """Return the times elapsed since `begun`, excluding any preemption during this reading."""
+    def since(self, start: Clocks) -> Clocks:
+        """Return the times elapsed since `start`, excluding any preemption during this reading."""
         ended_s = wall_s = time.perf_counter()
         cpu_s = time.thread_time()
         for _ in range(READINGS_MAX):
             run_queue_s = self._run_queue_s()
             read_s = time.perf_counter()
-            if read_s - wall_s < TORN_S:
+            if read_s - wall_s < SLOW_READING_S:
                 break
             wall_s = read_s
         run_queue_s -= wall_s - ended_s
-        return Clocks(ended_s - begun.wall_s, cpu_s - begun.cpu_s, max(0.0, run_queue_s - begun.run_queue_s))
+        return Clocks(ended_s - start.wall_s, cpu_s - start.cpu_s, max(0.0, run_queue_s - start.run_queue_s))
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -82,7 +82,7 @@ class ThreadClocks:
         return int(self._content.value.split()[1]) / 1e9
 
 
-def open_if_there(path: str) -> int:
+def open_if_exists(path: str) -> int:
     """Open a file for reading and return its descriptor, or -1 if it cannot be opened."""
     try:
         return os.open(path, os.O_RDONLY)

@@ -189,7 +189,7 @@ def test_the_slot_table_is_empty_between_batches(runner: Runner) -> None:
         for number in numbers:
             runner.outcome(number)
         assert runner.table.running(1) == []
-        assert runner.table.begun == numbers[-1]
+        assert runner.table.last_started == numbers[-1]
 
 
 @pytest.mark.parametrize("name", ["fork", "async_fork"])

@@ -54,7 +54,7 @@ def test_concurrency_equals_the_number_of_slots(runner: Runner, prefix: str, tmp
     for n in range(8):
         await_file(tmp_path / str(n))
     assert sorted(number for number, _ in runner.table.running()) == numbers[:8]
-    assert runner.table.begun == numbers[7]
+    assert runner.table.last_started == numbers[7]
     runner.tell("resize", 9)
     await_file(tmp_path / "8")
     (tmp_path / "end").touch()

@@ -15,7 +15,7 @@ import pytest
 from quorate.executor import Form
 from quorate.executor.ipc.frames import encode_frame
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from quorate.executor.worker_process.lease_watch import OUTLIVED_EXIT_CODE
+from quorate.executor.worker_process.lease_watch import LEASE_EXPIRED_EXIT_CODE
 from tests.integration.runners.runner_driver import Runner, await_file
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
@@ -88,9 +88,9 @@ def test_a_worker_exits_before_the_lease_of_its_task_expires(
     runner = start_runner(form)
     number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=SOON_S)
     hour_s = time.monotonic() + SOON_S
-    assert runner.await_end() == OUTLIVED_EXIT_CODE
+    assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
     assert time.monotonic() < hour_s
-    assert runner.table.is_outlived
+    assert runner.table.was_killed_for_lease
     assert [each for each, _ in runner.table.running()] == [number]
     assert number not in runner.ended
 
@@ -102,7 +102,7 @@ def test_a_worker_exits_when_the_lease_is_replaced(
     runner = start_runner(form)
     begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
     runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
-    assert runner.await_end() == OUTLIVED_EXIT_CODE
+    assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
 
 
 def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runner: Start, tmp_path: Path) -> None:
@@ -111,7 +111,7 @@ def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runne
     hour_s = time.monotonic() + SOON_S + 2
     begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=SOON_S + 2)
     runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
-    assert runner.process.wait(20) == OUTLIVED_EXIT_CODE
+    assert runner.process.wait(20) == LEASE_EXPIRED_EXIT_CODE
     assert time.monotonic() < hour_s
 
 
@@ -153,7 +153,7 @@ def test_an_abandoned_task_that_outlives_its_lease_ends_the_worker(
     number = runner.run(name, str(tmp_path / "end"), lease=LEASE)
     assert runner.outcome(number)[0] == "timed_out"
     runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
-    assert runner.await_end() == OUTLIVED_EXIT_CODE
+    assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
     (tmp_path / "end").touch()  # lets its subprocess exit
 
 

@@ -23,7 +23,7 @@ def interrupts() -> Iterator[MainThreadInterrupt]:
 
 
 def run_limited(interrupts: MainThreadInterrupt, timeout_s: float) -> None:
-    interrupts.limit(timeout_s)
+    interrupts.set_timeout(timeout_s)
     while True:
         pass
 
@@ -54,23 +54,23 @@ def test_a_signal_that_comes_late_does_not_interrupt_the_next_task(interrupts: M
 
 def test_a_timer_of_an_ended_task_does_not_interrupt_the_next_one(interrupts: MainThreadInterrupt) -> None:
     interrupts.running = 1
-    interrupts.limit(60.0)
+    interrupts.set_timeout(60.0)
     interrupts.running = 2
-    interrupts.limit(60.0)  # the timer of the first goes on
+    interrupts.set_timeout(60.0)  # the timer of the first goes on
     signal.raise_signal(signal.SIGALRM)
     interrupts.running = 0
     signal.raise_signal(signal.SIGALRM)
     interrupts.running = 3
-    interrupts.limit(None)
+    interrupts.set_timeout(None)
     signal.raise_signal(signal.SIGALRM)
     assert interrupts.interrupted == 0
 
 
 def test_a_timer_that_rings_while_the_next_task_begins_does_not_interrupt_it(interrupts: MainThreadInterrupt) -> None:
     interrupts.running = 1
-    interrupts.limit(0.02)
+    interrupts.set_timeout(0.02)
     interrupts.running = 2  # begun, its own limit not set yet
-    while interrupts.is_ticking:
+    while interrupts.is_timer_set:
         pass
     assert interrupts.interrupted == 0
     with pytest.raises(TimeLimitExceeded):
@@ -86,7 +86,7 @@ def test_a_task_whose_time_is_over_is_interrupted(interrupts: MainThreadInterrup
 
 def test_a_shorter_limit_after_a_longer_one_is_heeded(interrupts: MainThreadInterrupt) -> None:
     interrupts.running = 1
-    interrupts.limit(60.0)
+    interrupts.set_timeout(60.0)
     interrupts.running = 2
     with pytest.raises(TimeLimitExceeded):
         run_limited(interrupts, 0.001)

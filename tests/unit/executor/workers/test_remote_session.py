@@ -23,14 +23,14 @@ def ended(session: RemoteSession, serial: int, *numbers: int) -> list[int]:
 
 def test_it_answers_only_for_numbers_that_it_was_given_and_once_each(session: RemoteSession) -> None:
     assert ended(session, 1, 1, 99, 1) == [1]
-    assert session.strange == 2
+    assert session.unexpected_results == 2
     assert ended(session, 2, 1, 2) == [2]
 
 
 def test_a_message_that_is_said_again_counts_once(session: RemoteSession) -> None:
     assert ended(session, 1, 1) == [1]
     assert ended(session, 1, 1, 2) == []
-    assert session.strange == 0
+    assert session.unexpected_results == 0
 
 
 def test_the_oldest_open_ones_run_since_they_were_first_seen_to(session: RemoteSession) -> None:
@@ -40,35 +40,35 @@ def test_the_oldest_open_ones_run_since_they_were_first_seen_to(session: RemoteS
 
 
 def test_while_it_is_away_nothing_is_seen_to_run(session: RemoteSession) -> None:
-    session.broke(1.0)
+    session.disconnected(1.0)
     assert session.running(2.0) == []
 
 
 def test_a_broken_stream_costs_nothing_if_the_worker_comes_back_in_time(session: RemoteSession) -> None:
-    session.broke(0.0)
-    assert session.looked(RETURN_S) is SessionState.AWAY
-    assert session.came_back([1, 2, 3, 4], RETURN_S) == []
+    session.disconnected(0.0)
+    assert session.update_state(RETURN_S) is SessionState.DISCONNECTED
+    assert session.resume([1, 2, 3, 4], RETURN_S) == []
     assert ended(session, 1, 1, 2, 3, 4) == [1, 2, 3, 4]
 
 
 def test_what_it_does_not_know_when_it_comes_back_never_arrived(session: RemoteSession) -> None:
-    session.broke(0.0)
-    assert session.came_back([2, 1], 1.0) == [3, 4]
+    session.disconnected(0.0)
+    assert session.resume([2, 1], 1.0) == [3, 4]
     assert ended(session, 1, 3) == []
 
 
 def test_who_stays_away_is_gone(session: RemoteSession) -> None:
-    session.broke(0.0)
-    assert session.looked(RETURN_S + 0.1) is SessionState.GONE
+    session.disconnected(0.0)
+    assert session.update_state(RETURN_S + 0.1) is SessionState.GONE
     assert list(session.open_numbers) == [1, 2, 3, 4]
 
 
 def test_silence_is_a_broken_stream(session: RemoteSession) -> None:
-    session.spoke(1.0)
-    assert session.looked(1.0 + SILENCE_S) is SessionState.HERE
-    assert session.looked(1.1 + SILENCE_S) is SessionState.AWAY
-    assert session.looked(1.0 + SILENCE_S + RETURN_S) is SessionState.AWAY
-    assert session.looked(1.2 + SILENCE_S + RETURN_S) is SessionState.GONE
+    session.message_arrived(1.0)
+    assert session.update_state(1.0 + SILENCE_S) is SessionState.CONNECTED
+    assert session.update_state(1.1 + SILENCE_S) is SessionState.DISCONNECTED
+    assert session.update_state(1.0 + SILENCE_S + RETURN_S) is SessionState.DISCONNECTED
+    assert session.update_state(1.2 + SILENCE_S + RETURN_S) is SessionState.GONE
 
 
 def test_a_task_far_beyond_its_time_is_waited_for_no_longer(session: RemoteSession) -> None:

@@ -47,7 +47,7 @@ def test_the_last_flush_waits_for_who_is_just_sending() -> None:
     # When
     results.done.append(9)
     go_on.set()
-    results.flush_last()
+    results.flush_and_wait()
     # Then the process may end
     is_sent = not results._lock.locked() and not results.ended and not results.done
     ours.close()

@@ -106,22 +106,22 @@ def test_a_renewal_is_never_seen_as_an_end(table: SlotTable) -> None:
 
 def test_something_outlives_its_lease_when_the_hour_is_over_or_another_is_held(table: SlotTable) -> None:
     table.hold(7, NOW + 10)
-    assert not table.outlives(NOW + 99), "nothing runs"
+    assert not table.has_expired_lease(NOW + 99), "nothing runs"
     table.leases[SLOTS_MAX - 1] = 7
-    assert not table.outlives(NOW)
-    assert table.outlives(NOW + 10)
+    assert not table.has_expired_lease(NOW)
+    assert table.has_expired_lease(NOW + 10)
     table.hold(8, NOW + 99)
-    assert table.outlives(NOW)
+    assert table.has_expired_lease(NOW)
     table.leases[SLOTS_MAX - 1] = 0
     table.leases[3] = 8
-    assert not table.outlives(NOW)
+    assert not table.has_expired_lease(NOW)
 
 
 def test_the_columns_do_not_touch_one_another(table: SlotTable) -> None:
     table.numbers[SLOTS_MAX - 1], table.starts[0], table.starts[SLOTS_MAX - 1] = 5, 1.5, 2.5
-    table.leases[0], table.begun = 7, 9
+    table.leases[0], table.last_started = 7, 9
     table.hold(3, 4.0)
-    table.note_outlived()
+    table.record_lease_kill()
     assert (table.numbers[SLOTS_MAX - 1], table.starts[0], table.starts[SLOTS_MAX - 1]) == (5, 1.5, 2.5)
-    assert (table.leases[0], table.begun, table.is_outlived) == (7, 9, True)
+    assert (table.leases[0], table.last_started, table.was_killed_for_lease) == (7, 9, True)
     assert table.running() == [(5, 2.5)]

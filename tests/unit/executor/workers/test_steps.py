@@ -20,7 +20,7 @@ pytestmark = pytest.mark.unit
 LOST_S = 0.02
 WAIT_S = 0.01
 # A real one would change what this process does at each fork.
-ORIGIN = cast(ForkGuard, SimpleNamespace(is_copy=False))
+ORIGIN = cast(ForkGuard, SimpleNamespace(is_child=False))
 
 
 class TornClocks(ThreadClocks):

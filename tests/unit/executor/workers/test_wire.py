@@ -56,7 +56,7 @@ def test_a_task_tells_what_the_worker_needs_and_a_check_is_a_question() -> None:
 
 def test_when_a_task_expires_is_told_from_the_last_beat_on_and_no_clock_is_compared() -> None:
     tasks = [Task(5, 50, 1, "offer", b"a", expires_ms=1_700_000_002_500), Task(6, 60, 1, "offer", b"a")]
-    first, second = run_message(7, tasks, [None, None], beat_came_s=1_700_000_000.0).run.tasks
+    first, second = run_message(7, tasks, [None, None], heartbeat_arrived_s=1_700_000_000.0).run.tasks
     assert first.expires_in_s == 2.5
     assert not second.HasField("expires_in_s")
     (message,) = as_messages(read_ends([pb.TaskEnd(number=7, status=pb.TaskEnd.EXPIRED, error="late")]), {7})
