@@ -67,7 +67,7 @@ class StoredLedger:
         except OSError as error:
             raise DataDirectoryError(f"{error.filename or path} cannot be read: {error.strerror}") from None
         except Damaged as damage:
-            raise DataDirectoryError(f"{path} is damaged at byte {damage.place}: {damage}") from None
+            raise DataDirectoryError(f"{path} is damaged at byte {damage.offset}: {damage}") from None
         except ValueError as error:  # written by another version
             raise DataDirectoryError(f"{path} cannot be read: {error}") from None
 

@@ -27,7 +27,7 @@ class Campaigns:
         self.must_begin = False  # whether the leader is transferring leadership to this node
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
-        self._leader_heard_at = float("-inf")
+        self._leader_seen_at = float("-inf")
         self._next_log_at = self._clock() + LOG_MISSING_EVERY_S / 5  # allow the peers a moment to start
 
     def may_begin(self) -> bool:
@@ -85,7 +85,7 @@ class Campaigns:
             candidate_end=LogEnd(message["last_log_term"], message["last_log_index"]),
             own_term=self._library.term,
             own_end=self._log.end(),
-            leader_heard_ago_s=0.0 if is_leader else self._clock() - self._leader_heard_at,
+            leader_silent_for_s=0.0 if is_leader else self._clock() - self._leader_seen_at,
             election_timeout_min_s=self._environment.config.election_min_s,
         )
         answer = {
@@ -123,14 +123,14 @@ class Campaigns:
         self.must_begin = self.must_begin and term == self._library.term
         self._library.adopt(term, vote)
 
-    def leader_spoke(self, peer: str) -> None:
-        self._leader_heard_at = self._clock()
+    def on_leader_message(self, peer: str) -> None:
+        self._leader_seen_at = self._clock()
         self._pre_vote.end()
         self._library.follow(peer)
 
-    def leader_was_lost(self) -> None:
+    def on_leader_lost(self) -> None:
         """Start an election soon, without waiting for the timeout, because the connection to the leader has closed."""
-        self._leader_heard_at = float("-inf")
+        self._leader_seen_at = float("-inf")
         self._library.campaign_by(
             self._clock() + self._environment.rng.uniform(0.0, self._environment.config.election_min_s / 2)
         )

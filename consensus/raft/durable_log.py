@@ -74,7 +74,7 @@ class DurableLog:
         self.groups.cut(index)
         self.urgent = True
 
-    def begin_anew(self, head: SnapshotHead) -> None:
+    def reset_to_snapshot(self, head: SnapshotHead) -> None:
         """Replace the log with the last two entries of a snapshot."""
         self.journal.clear()
         self.journal.add(*head.before)

@@ -36,11 +36,11 @@ def would_vote(
     candidate_end: LogEnd,
     own_term: int,
     own_end: LogEnd,
-    leader_heard_ago_s: float,
+    leader_silent_for_s: float,
     election_timeout_min_s: float,
 ) -> bool:
-    """Return the answer to a pre-vote, which is not binding. On a leader, `leader_heard_ago_s` is 0."""
-    if leader_heard_ago_s < election_timeout_min_s:
+    """Return the answer to a pre-vote, which is not binding. On a leader, `leader_silent_for_s` is 0."""
+    if leader_silent_for_s < election_timeout_min_s:
         return False
     return candidate_term > own_term and candidate_end >= own_end
 

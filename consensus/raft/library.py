@@ -48,7 +48,7 @@ class Decisions(Protocol):
         ...
 
     def become_leader(self) -> None:
-        """Take over as leader after winning an election. This must call `Library.begin_to_lead`."""
+        """Take over as leader after winning an election. This must call `Library.start_leading`."""
         ...
 
     def apply_committed(self) -> bool:
@@ -172,7 +172,7 @@ class Library:
         """Record that `peer` has just answered this leader."""
         self.node._SyncObj__lastResponseTime[Node(peer)] = self._environment.clock()
 
-    def begin_to_lead(self) -> None:
+    def start_leading(self) -> None:
         SyncObj._SyncObj__onBecomeLeader(self.node)
 
     def replicate(self) -> None:
@@ -183,13 +183,13 @@ class Library:
         """Tell `successor`, or the most advanced follower, to campaign, provided that it has every entry."""
         self.node.transferLeadership(None if successor is None else Node(successor))
 
-    def link_came(self, peer: str) -> None:
+    def on_connected(self, peer: str) -> None:
         if Node(peer) in self.node._SyncObj__otherNodes:
             self.node._SyncObj__onNodeConnected(Node(peer))
         else:
             self.node._SyncObj__onReadonlyNodeConnected(Node(peer))
 
-    def link_went(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         if Node(peer) in self.learners():
             self.node._SyncObj__onReadonlyNodeDisconnected(Node(peer))
         else:

@@ -101,7 +101,7 @@ class MessageHandlers:
             return False
         if term > own_term or self._library.vote is None:
             self._campaigns.adopt(term, vote=peer)  # counts as a vote, in case this node has lost an earlier one
-        self._campaigns.leader_spoke(peer)
+        self._campaigns.on_leader_message(peer)
         return self._log.disk_full is None
 
     def _append_entries(self, peer: str, message: dict[str, Any]) -> None:
@@ -185,7 +185,7 @@ class MessageHandlers:
         """Install a snapshot that is verified and on disk. Keep the log if it has the snapshot's last entry (B2)."""
         _, index, term = snapshot.head.last
         if term_at(self._log.journal, index) != term:
-            self._log.begin_anew(snapshot.head)
+            self._log.reset_to_snapshot(snapshot.head)
         self._machine.install(snapshot)
         self._library.restored(index)
         self._peers.regroup(self._log.groups.current)

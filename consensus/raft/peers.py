@@ -44,7 +44,7 @@ class Peers:
             self._links.dial(node)
             self._invited[node] = now + INVITED_S
 
-    def look(self, now: float) -> None:
+    def expire_invitations(self, now: float) -> None:
         """Stop dialing nodes whose invitation has expired, unless they are connected or members."""
         for node in [node for node, until in self._invited.items() if now >= until]:
             if node in self._library.members:
@@ -55,10 +55,10 @@ class Peers:
                 del self._invited[node]
                 self._links.forget(node)
 
-    def link_came(self, peer: str) -> None:
-        self._library.link_came(peer)
+    def on_connected(self, peer: str) -> None:
+        self._library.on_connected(peer)
         self._replication.link_changed(library_node(peer))
 
-    def link_went(self, peer: str) -> None:
-        self._library.link_went(peer)
+    def on_disconnected(self, peer: str) -> None:
+        self._library.on_disconnected(peer)
         self._replication.link_changed(library_node(peer))

@@ -89,7 +89,7 @@ class RaftNode:
         if now - self._ticked_at > LONG_PAUSE_S:
             self.receive(0.0)
         self._ticked_at = now
-        self._peers.look(now)
+        self._peers.expire_invitations(now)
         if self.campaigns.must_begin:
             self.library.campaign_by(float("-inf"))
         if self._handlers.broken is None:
@@ -97,7 +97,7 @@ class RaftNode:
         if self._handlers.broken is not None:
             raise self._handlers.broken
 
-    def heard_of(self, leader: str, now: float) -> None:
+    def dial_leader(self, leader: str, now: float) -> None:
         """Dial the leader that a ping named. A non-voting node may know only followers, which do not send the log."""
         if self.library.leader() is None and self._name not in self.library.members:
             self._peers.invite([leader], now)
@@ -133,7 +133,7 @@ class RaftNode:
         self.replication.begin()
         self.log.urgent = True
         self.log.caught_up()  # elected by all members, or by members that have lost no data
-        self.library.begin_to_lead()
+        self.library.start_leading()
         if len(self.library.members) == 1:  # the library commits in this same tick, counting only this node
             self.log.flush()
 
@@ -173,11 +173,11 @@ class RaftNode:
         for event in self._links.receive(wait_s):
             match event:
                 case Connected(peer):
-                    self._peers.link_came(peer)
+                    self._peers.on_connected(peer)
                 case Disconnected(peer):
-                    self._peers.link_went(peer)
+                    self._peers.on_disconnected(peer)
                     if peer == self.library.leader():
-                        self.campaigns.leader_was_lost()
+                        self.campaigns.on_leader_lost()
                 case Received(peer, message):
                     self._handlers.handle(peer, message)
         self.log.flush()

@@ -18,7 +18,7 @@ NOT_HELD = (0, 0.0)
 
 
 @dataclass(slots=True)
-class LeaseJudge:
+class LeaseTracker:
     """The leader's record of when each session was last renewed."""
 
     lease_s: float

@@ -28,7 +28,7 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.membership import MEMBERSHIP
 from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.replica.group_commit import GATHER_S, REGULAR_URGENT, Call, GroupCommit
-from quorate.consensus.replica.leases import CHECK_EVERY_S, LeaseJudge, OwnLease
+from quorate.consensus.replica.leases import CHECK_EVERY_S, LeaseTracker, OwnLease
 from quorate.consensus.replica.snapshot_job import SnapshotJob
 from quorate.consensus.replica.state_hashes import StateHashes
 from quorate.consensus.storage.directory import Storage
@@ -71,7 +71,7 @@ class Replica:
         self.peer_status: dict[str, tuple[float, bytes]] = {}
         self.round_trips_ms: dict[str, float] = {}
         self._clock, self._wall, self._links = clock, wall, links
-        self._lease_tracker = LeaseJudge(config.lease_s + config.lease_margin_s)
+        self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0
         self._opening = False
@@ -165,9 +165,9 @@ class Replica:
         opcode = message.get("opcode")
         self.peer_opcodes[peer] = opcode if type(opcode) is int else KNOWN_TO_ALL
         for index, state_hash in messages.hashes_of(message):
-            self.hashes.heard(peer, index, state_hash)
+            self.hashes.record(peer, index, state_hash)
         if type(leader := message.get("leader")) is str and leader:
-            self.raft.heard_of(leader, now)
+            self.raft.dial_leader(leader, now)
         self._links.send(peer, {"type": "pong", "at": message["at"]})
 
     def _unknown_to(self, opcode: int) -> ConsensusError | None:
@@ -259,7 +259,7 @@ class Replica:
             for number in self._lease_tracker.overdue(self.raft.library.term, open_sessions, now):
                 command = [Opcode.CLOSE_SESSION, number, dict(open_sessions)[number]]
                 self._add_internal_call(command, lambda _answer, _error: None, now)
-        divergence = self.hashes.verdict(self.raft.library.members)
+        divergence = self.hashes.divergence(self.raft.library.members)
         if divergence is not None:
             raise RuntimeError(divergence)
 

@@ -19,30 +19,34 @@ KEPT = 64  # checkpoints; a peer that lags further is compared once it has caugh
 class StateHashes:
     def __init__(self, node: str) -> None:
         self._node = node
-        self._told: dict[int, dict[str, bytes]] = {}  # index -> node -> hash
+        self._checkpoints: dict[int, dict[str, bytes]] = {}  # index -> node -> hash
         self.newest: tuple[int, bytes] | None = None
 
     def applied(self, index: int, state_hash: bytes) -> None:
         if index % CHECKPOINT_ENTRIES == 0:
             self.newest = (index, state_hash)
-            self.heard(self._node, index, state_hash)
+            self.record(self._node, index, state_hash)
 
     def recent(self) -> list[tuple[int, bytes]]:
         """Return this node's newest checkpoints, for the next ping."""
-        own = [(index, by_node[self._node]) for index, by_node in sorted(self._told.items()) if self._node in by_node]
+        own = [
+            (index, by_node[self._node])
+            for index, by_node in sorted(self._checkpoints.items())
+            if self._node in by_node
+        ]
         return own[-4:]
 
-    def heard(self, node: str, index: int, state_hash: bytes) -> None:
-        if index not in self._told and len(self._told) >= KEPT:
-            oldest = min(self._told)
+    def record(self, node: str, index: int, state_hash: bytes) -> None:
+        if index not in self._checkpoints and len(self._checkpoints) >= KEPT:
+            oldest = min(self._checkpoints)
             if index < oldest:
                 return
-            del self._told[oldest]
-        self._told.setdefault(index, {})[node] = state_hash
+            del self._checkpoints[oldest]
+        self._checkpoints.setdefault(index, {})[node] = state_hash
 
-    def verdict(self, group: Collection[str]) -> str | None:
+    def divergence(self, group: Collection[str]) -> str | None:
         """Return an error message if a quorum agrees on a hash that differs from this node's, otherwise `None`."""
-        for index, by_node in self._told.items():
+        for index, by_node in self._checkpoints.items():
             own = by_node.get(self._node)
             if own is None or len(set(by_node.values())) < 2:
                 continue

@@ -16,11 +16,11 @@ from typing import Any
 from quorate.consensus.errors import ConsensusError
 
 CHAINS = 2  # concurrent chains, so that one thread runs while another wakes its successor on a second core
-STANDSTILL_S = 0.005  # a chain of 64 threads takes about one millisecond
+STALL_S = 0.005  # a chain of 64 threads takes about one millisecond
 
 
 class Waiter:
-    """One blocked call. The Raft thread stores the result, and `WakeupChains.pass_on` wakes the caller."""
+    """One blocked call. The Raft thread stores the result, and `WakeupChains.wake_chains` wakes the caller."""
 
     __slots__ = ("_lock", "_next", "answer", "error", "woken")
 
@@ -77,10 +77,10 @@ class WakeupChains:
         else:
             waiter.wake()
 
-    def pass_on(self, now: float) -> None:
+    def wake_chains(self, now: float) -> None:
         """Wake all threads of stalled chains, and start new chains for the calls that have just ended."""
         chains = self._chains
-        while chains and (chains[0][1][-1].woken or now - chains[0][0] > STANDSTILL_S):
+        while chains and (chains[0][1][-1].woken or now - chains[0][0] > STALL_S):
             for waiter in chains.popleft()[1]:
                 if not waiter.woken:
                     waiter.wake()
@@ -95,6 +95,6 @@ class WakeupChains:
                 chain[0].wake()
 
     def before_wait(self, wait_s: float, now: float) -> float:
-        """Call `pass_on`, and return how long the Raft thread may sleep, which is shorter while chains are running."""
-        self.pass_on(now)
-        return min(wait_s, STANDSTILL_S) if self._chains else wait_s
+        """Call `wake_chains`, and return how long the Raft thread may sleep, which is shorter while chains are running."""
+        self.wake_chains(now)
+        return min(wait_s, STALL_S) if self._chains else wait_s

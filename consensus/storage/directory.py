@@ -197,7 +197,7 @@ def _read_identity(disk: Disk, cluster: str, node: str) -> _Identity:
         founders, sync, boot_id, must_catch_up = open_body(data, header.size_bytes)
     except Damaged as damage:
         raise DataDirectoryError(
-            f"{IDENTITY_NAME} is damaged at byte {damage.place} ({damage}): restore it, or {REJOIN}"
+            f"{IDENTITY_NAME} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN}"
         ) from damage
     return _Identity(founders=tuple(founders), sync=SyncMode(sync), boot_id=boot_id, must_catch_up=bool(must_catch_up))
 

@@ -252,7 +252,7 @@ class Journal:
         start, seed, segment = self._synced_bytes, self._seed, self._segments[-1]
         for kind, index, term, payload in self._pending:
             self._batch += encode_record(
-                kind, index, term, payload, batch=start, place=start + len(self._batch), seed=seed
+                kind, index, term, payload, batch=start, offset=start + len(self._batch), seed=seed
             )
             if kind == KIND_ENTRY and index > segment.last_index:
                 segment.last_index = index
@@ -295,7 +295,7 @@ class Journal:
     def _seal(self) -> None:
         """Record that everything so far was flushed. The seal is itself flushed with the next batch at the latest."""
         offset = self._synced_bytes
-        self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=offset, place=offset, seed=self._seed)
+        self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=offset, offset=offset, seed=self._seed)
         with contextlib.suppress(DiskFull), self._handling_errors():
             self._votes.mark_end(self._segments[-1].number, offset)
             self._write_batch()

@@ -54,11 +54,11 @@ class FileKind(Enum):
 
 
 class Damaged(ValueError):
-    """The data is corrupt. `place` is the byte offset at which that was detected."""
+    """The data is corrupt. `offset` is the byte offset at which that was detected."""
 
-    def __init__(self, place: int, why: str) -> None:
+    def __init__(self, offset: int, why: str) -> None:
         super().__init__(why)
-        self.place = place
+        self.offset = offset
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,15 +112,15 @@ def seal_body(value: object) -> bytes:
     return _LENGTHS.pack(len(body), crc32c(body)) + bytes(body)
 
 
-def open_body(data: bytes, place: int) -> Any:
-    """Decode the value that `seal_body` encoded at offset `place`, or raise `Damaged`."""
-    start = place + _LENGTHS.size
+def open_body(data: bytes, offset: int) -> Any:
+    """Decode the value that `seal_body` encoded at offset `offset`, or raise `Damaged`."""
+    start = offset + _LENGTHS.size
     if start > len(data):
-        raise Damaged(place, "the record is truncated")
-    length, checksum = _LENGTHS.unpack_from(data, place)
+        raise Damaged(offset, "the record is truncated")
+    length, checksum = _LENGTHS.unpack_from(data, offset)
     body = data[start : start + length]
     if length == 0 or len(body) != length or crc32c(body) != checksum:
-        raise Damaged(place, "the checksum does not match")
+        raise Damaged(offset, "the checksum does not match")
     return msgpack.unpackb(body)
 
 
@@ -128,9 +128,9 @@ def record_size_bytes(payload_bytes: int) -> int:
     return (_RECORD.size + payload_bytes + 7) & ~7
 
 
-def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: int, place: int, seed: int) -> bytes:
+def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: int, offset: int, seed: int) -> bytes:
     checked = _CHECKED.pack(index, term, batch, kind | _MARKER_NUMBER << 8) + payload
-    checksum = crc32c(checked, (seed + place) & _32_BITS)
+    checksum = crc32c(checked, (seed + offset) & _32_BITS)
     return _LENGTHS.pack(len(payload), checksum) + checked + _PADDING[-(_RECORD.size + len(payload)) & 7]
 
 
@@ -150,23 +150,23 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
     The loop avoids function calls and takes about a microsecond per record, so that 64 MiB of small entries are read in
     well under a second.
     """
-    place, size, seed = header.size_bytes, len(data), header.seed
+    offset, size, seed = header.size_bytes, len(data), header.seed
     last_index, kind = 0, KIND_ENTRY
     unpack, header_bytes, view, append = _RECORD.unpack_from, _RECORD.size, memoryview(data), entries.append
     expected = entries[-1][1] + 1 if entries else None
-    while place + header_bytes <= size:
-        length, checksum, index, term, _, marker_and_kind = unpack(data, place)
-        start = place + header_bytes
+    while offset + header_bytes <= size:
+        length, checksum, index, term, _, marker_and_kind = unpack(data, offset)
+        start = offset + header_bytes
         end = start + length
         next_record = (end + 7) & -8
         if marker_and_kind >> 8 != _MARKER_NUMBER or length > RECORD_BYTES_MAX or next_record > size:
             break
-        if crc32c(view[place + 8 : end], (seed + place) & _32_BITS) != checksum:
+        if crc32c(view[offset + 8 : end], (seed + offset) & _32_BITS) != checksum:
             break
         kind = marker_and_kind & 0xFF
         if kind == KIND_ENTRY:
             if index != expected and expected is not None:
-                raise Damaged(place, f"entry {index} follows entry {expected - 1}")
+                raise Damaged(offset, f"entry {index} follows entry {expected - 1}")
             append((data[start:end], index, term))
             expected = index + 1
             if index > last_index:
@@ -176,10 +176,10 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
                 del entries[max(0, index - entries[0][1]) :]
             expected = entries[-1][1] + 1 if entries else None
         elif kind != KIND_SEAL:
-            raise Damaged(place, f"its record has the unknown kind {kind}")
-        place = next_record
-    proof = _find_proof(data, place, seed) if place < size else None
-    return Scan(good_bytes=place, last_index=last_index, sealed=kind == KIND_SEAL, proof=proof)
+            raise Damaged(offset, f"its record has the unknown kind {kind}")
+        offset = next_record
+    proof = _find_proof(data, offset, seed) if offset < size else None
+    return Scan(good_bytes=offset, last_index=last_index, sealed=kind == KIND_SEAL, proof=proof)
 
 
 def _find_proof(data: bytes, invalid_at: int, seed: int) -> int | None:
@@ -187,12 +187,12 @@ def _find_proof(data: bytes, invalid_at: int, seed: int) -> int | None:
     view = memoryview(data)
     found = data.find(_MARKER, invalid_at)
     while found >= 0:
-        place = found - _MARKER_OFFSET
-        if place >= invalid_at and place % 8 == 0:
-            length, checksum, _, _, batch, _ = _RECORD.unpack_from(data, place)
-            end = place + _RECORD.size + length
+        offset = found - _MARKER_OFFSET
+        if offset >= invalid_at and offset % 8 == 0:
+            length, checksum, _, _, batch, _ = _RECORD.unpack_from(data, offset)
+            end = offset + _RECORD.size + length
             plausible = invalid_at < batch and length <= RECORD_BYTES_MAX and end <= len(data)
-            if plausible and crc32c(view[place + 8 : end], (seed + place) & _32_BITS) == checksum:
-                return place
+            if plausible and crc32c(view[offset + 8 : end], (seed + offset) & _32_BITS) == checksum:
+                return offset
         found = data.find(_MARKER, found + 1)
     return None

@@ -148,7 +148,7 @@ def _read_segment(
             raise DataDirectoryError(f"{name} is segment {header.extra[0]} under a wrong name: {REJOIN}")
         result = scan(data, header, entries)
     except Damaged as damage:
-        raise _damage(name, damage.place, str(damage)) from damage
+        raise _damage(name, damage.offset, str(damage)) from damage
     return Segment(number=number, name=name, last_index=result.last_index), header, result
 
 

@@ -91,7 +91,7 @@ class SnapshotStore:
                     return decode_snapshot(self._disk.read(name), name, self._cluster)
                 except Damaged as damage:
                     self._corrupt.add(name)
-                    self.damaged.append(f"{name} is damaged at byte {damage.place} ({damage}).")
+                    self.damaged.append(f"{name} is damaged at byte {damage.offset} ({damage}).")
             if self._corrupt:
                 raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN}")
             return None

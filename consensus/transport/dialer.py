@@ -21,7 +21,7 @@ from quorate.consensus.transport.tls_identity import TlsIdentity
 
 CONNECT_TIMEOUT_S = 2.0  # to connect and complete the handshake
 REDIAL_S = 0.5  # between attempts; short enough to find a returning peer before an election ends
-PATIENCE_S = 2.0  # how long the node with the lesser ID waits before it dials: four attempts by the other node
+DIAL_DELAY_S = 2.0  # how long the node with the lesser ID waits before it dials: four attempts by the other node
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class RedialTimer:
     @classmethod
     def of(cls, own: str, peer: str, now: float) -> RedialTimer:
         eager = own > peer
-        return cls(eager=eager, next_at=now if eager else now + PATIENCE_S)
+        return cls(eager=eager, next_at=now if eager else now + DIAL_DELAY_S)
 
     def is_due(self, now: float) -> bool:
         return now >= self.next_at
@@ -44,7 +44,7 @@ class RedialTimer:
 
     def lost(self, now: float) -> None:
         """Schedule a redial after the link ended, keeping the interval so that a failing peer causes no busy loop."""
-        self.next_at = max(self.next_at, now if self.eager else now + PATIENCE_S)
+        self.next_at = max(self.next_at, now if self.eager else now + DIAL_DELAY_S)
 
 
 class Dialer:

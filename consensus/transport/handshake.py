@@ -23,7 +23,7 @@ PROTOCOL_MAX = 2  # 1: Quorate 0.1 and 0.2
 MESSAGES_PROTOCOL = 2  # the first with application messages; its nodes also know every built-in opcode
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
-SENTENCE_LETTERS_MAX = 300
+DETAIL_CHARACTERS_MAX = 300
 URI_PREFIX = "quorate:"  # a certificate names its node as URI `quorate:<node id>`
 
 
@@ -78,7 +78,7 @@ class Confirm:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
     reason: Reason
-    sentence: str
+    detail: str
 
 
 HandshakeMessage = Hello | Welcome | Confirm | Refusal
@@ -93,7 +93,7 @@ def encode_handshake(message: HandshakeMessage) -> dict[str, Any]:
         case Confirm():
             return {"type": "confirm"}
         case Refusal():
-            return {"type": "refusal", "reason": message.reason.value, "sentence": message.sentence}
+            return {"type": "refusal", "reason": message.reason.value, "sentence": message.detail}
 
 
 def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
@@ -111,25 +111,25 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
         case "refusal":
             reason_text = _text(message, "reason")
             reason = next((reason for reason in Reason if reason.value == reason_text), Reason.RUBBISH)
-            sentence = _text(message, "sentence", SENTENCE_LETTERS_MAX)
-            return Refusal(reason=reason, sentence="".join(c if c.isprintable() else "?" for c in sentence))
+            detail = _text(message, "sentence", DETAIL_CHARACTERS_MAX)
+            return Refusal(reason=reason, detail="".join(c if c.isprintable() else "?" for c in detail))
         case other:
             raise FrameError(f"a message of type {other[:40]!r} arrived before the handshake was complete")
 
 
-def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
+def answer_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
     """Answer a hello. `certified` has the URIs in the dialing node's certificate, or is `None` without TLS."""
     dialer = hello.own
     if dialer.cluster != own.cluster:
         return _other_cluster(own, dialer)
     if dialer.node == own.node:
         return Refusal(
-            reason=Reason.OWN_ID, sentence=f"{own.node} is the id of this node: give each node its own --listen"
+            reason=Reason.OWN_ID, detail=f"{own.node} is the id of this node: give each node its own --listen"
         )
     if hello.to != own.node:
         return Refusal(
             reason=Reason.ANOTHER_NODE,
-            sentence=f"this is node {own.node}, not {hello.to}: correct the address in --peers or --listen",
+            detail=f"this is node {own.node}, not {hello.to}: correct the address in --peers or --listen",
         )
     protocol = choose_protocol(dialer, own)
     if protocol is None or abs(dialer.format - own.format) > 1:
@@ -137,7 +137,7 @@ def judge_hello(hello: Hello, own: Identity, certified: Collection[str] | None) 
     return _certificate_refusal(dialer.node, certified) or Welcome(own=own, protocol=protocol)
 
 
-def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collection[str] | None) -> Confirm | Refusal:
+def answer_welcome(welcome: Welcome, own: Identity, to: str, certified: Collection[str] | None) -> Confirm | Refusal:
     """Answer a welcome on the node that dialed `to`."""
     acceptor = welcome.own
     if acceptor.cluster != own.cluster:
@@ -145,7 +145,7 @@ def judge_welcome(welcome: Welcome, own: Identity, to: str, certified: Collectio
     if acceptor.node != to:
         return Refusal(
             reason=Reason.ANOTHER_NODE,
-            sentence=f"connected to {to}, but {acceptor.node} answered: correct the address in --peers or --listen",
+            detail=f"connected to {to}, but {acceptor.node} answered: correct the address in --peers or --listen",
         )
     if welcome.protocol != choose_protocol(acceptor, own) or abs(acceptor.format - own.format) > 1:
         return _other_version(own, acceptor)
@@ -162,31 +162,31 @@ def _certificate_refusal(node: str, certified: Collection[str] | None) -> Refusa
     if certified is None or URI_PREFIX + node in certified:
         return None
     named = ", ".join(uri.removeprefix(URI_PREFIX) for uri in certified if uri.startswith(URI_PREFIX))
-    sentence = (
+    detail = (
         f"the certificate of node {node} names {named[:NAME_CHARACTERS_MAX] or 'no node'}: create the right one with "
         f"`quorate certs node {node}`"
     )
-    return Refusal(reason=Reason.CERTIFICATE, sentence=sentence[:SENTENCE_LETTERS_MAX])
+    return Refusal(reason=Reason.CERTIFICATE, detail=detail[:DETAIL_CHARACTERS_MAX])
 
 
 def _other_cluster(own: Identity, peer: Identity) -> Refusal:
-    sentence = f"node {own.node} belongs to cluster {own.cluster!r}, {peer.node} to {peer.cluster!r}"
-    return Refusal(reason=Reason.ANOTHER_CLUSTER, sentence=sentence[:SENTENCE_LETTERS_MAX])
+    detail = f"node {own.node} belongs to cluster {own.cluster!r}, {peer.node} to {peer.cluster!r}"
+    return Refusal(reason=Reason.ANOTHER_CLUSTER, detail=detail[:DETAIL_CHARACTERS_MAX])
 
 
 def _other_version(own: Identity, peer: Identity) -> Refusal:
     if choose_protocol(own, peer) is None:
-        sentence = (
+        detail = (
             f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {peer.node} "
             f"{peer.protocol_min} to {peer.protocol_max}: upgrade {min(own, peer, key=_newest).node}, "
             "one version at a time"
         )
-        return Refusal(reason=Reason.PROTOCOL, sentence=sentence[:SENTENCE_LETTERS_MAX])
-    sentence = (
+        return Refusal(reason=Reason.PROTOCOL, detail=detail[:DETAIL_CHARACTERS_MAX])
+    detail = (
         f"node {own.node} has format {own.format}, {peer.node} has {peer.format}: only adjacent versions are "
         "compatible, so upgrade one version at a time"
     )
-    return Refusal(reason=Reason.FORMAT, sentence=sentence[:SENTENCE_LETTERS_MAX])
+    return Refusal(reason=Reason.FORMAT, detail=detail[:DETAIL_CHARACTERS_MAX])
 
 
 def _newest(identity: Identity) -> int:

@@ -26,10 +26,10 @@ from quorate.consensus.transport.handshake import (
     Reason,
     Refusal,
     Welcome,
+    answer_hello,
+    answer_welcome,
     decode_handshake,
     encode_handshake,
-    judge_hello,
-    judge_welcome,
 )
 from quorate.consensus.transport.listener import Listener
 from quorate.consensus.transport.log_limiter import LogLimiter
@@ -75,9 +75,9 @@ class LinkSetup:
         self._unidentified: dict[Connection, None] = {}  # incoming connections without a link, oldest first
         selector.register(listener.sock, selectors.EVENT_READ)
 
-    def log_problem(self, who: str, reason: Reason, sentence: str) -> None:
-        if self._log_limit.is_worth_a_line(who, reason.value, self._now):
-            _log.warning("link_trouble peer=%s reason=%s: %s", who, reason.value, sentence)
+    def log_problem(self, who: str, reason: Reason, detail: str) -> None:
+        if self._log_limit.should_log(who, reason.value, self._now):
+            _log.warning("link_trouble peer=%s reason=%s: %s", who, reason.value, detail)
 
     def require(self, protocol: int) -> None:
         """Refuse peers that do not speak this protocol, including those whose handshake is in progress."""
@@ -99,8 +99,8 @@ class LinkSetup:
             except OSError as error:
                 self._accept_at = now + ACCEPT_PAUSE_S
                 self._selector.unregister(self._listener.sock)
-                sentence = f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
-                self.log_problem(self._own.node, Reason.TOO_MANY, sentence)
+                detail = f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
+                self.log_problem(self._own.node, Reason.TOO_MANY, detail)
                 return
             if accepted is None:
                 return
@@ -147,9 +147,9 @@ class LinkSetup:
         except NotTls as error:
             self._without_tls(connection, error.data)
         except FrameTooLong as error:
-            self._refuse(connection, Refusal(reason=Reason.TOO_LONG, sentence=str(error)))
+            self._refuse(connection, Refusal(reason=Reason.TOO_LONG, detail=str(error)))
         except FrameError as error:
-            self._refuse(connection, Refusal(reason=Reason.RUBBISH, sentence=str(error)))
+            self._refuse(connection, Refusal(reason=Reason.RUBBISH, detail=str(error)))
         except OSError as error:
             self._failed(connection, error)
         if connection.state is ConnectionState.LINKED:
@@ -167,11 +167,11 @@ class LinkSetup:
             return
         cipher = connection.stream.cipher
         if cipher is None and connection.received_at is None and data.startswith(TLS_PREFIX):
-            sentence = (
+            detail = (
                 f"node {self._own.node} does not use TLS but received a TLS connection: set --tls-dir on all nodes "
                 "or on none"
             )
-            self._refuse(connection, Refusal(reason=Reason.TLS_UNEXPECTED, sentence=sentence))
+            self._refuse(connection, Refusal(reason=Reason.TLS_UNEXPECTED, detail=detail))
             return
         connection.received_at = self._now
         if connection.state is ConnectionState.SECURING and cipher is not None and cipher.is_ready:
@@ -196,7 +196,7 @@ class LinkSetup:
                     connection.state, connection.protocol = ConnectionState.WELCOMED, reply.protocol
                     self._send(connection, reply)
             case Welcome() if connection.is_outgoing:
-                answer = judge_welcome(message, self._own, connection.peer, _certified(connection))
+                answer = answer_welcome(message, self._own, connection.peer, _certified(connection))
                 if isinstance(answer, Refusal):
                     self._refuse(connection, answer)
                 else:
@@ -210,15 +210,15 @@ class LinkSetup:
                 raise FrameError(f"unexpected {type(message).__name__.lower()} message during the handshake")
 
     def _answer_incoming(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
-        reply = judge_hello(hello, self._own, _certified(connection))
+        reply = answer_hello(hello, self._own, _certified(connection))
         if isinstance(reply, Refusal):
             return reply
         peer = hello.own.node
         if peer in self.dialer.open and self._own.node > peer:
-            return Refusal(reason=Reason.CROSSED, sentence=f"{self._own.node} is already connecting to {peer}")
+            return Refusal(reason=Reason.CROSSED, detail=f"{self._own.node} is already connecting to {peer}")
         if peer not in self._links and not self.dialer.is_dialled(peer) and len(self._links) >= LINKS_MAX:
-            sentence = f"node {self._own.node} already has the maximum of {LINKS_MAX} peer connections"
-            return Refusal(reason=Reason.TOO_MANY, sentence=sentence)
+            detail = f"node {self._own.node} already has the maximum of {LINKS_MAX} peer connections"
+            return Refusal(reason=Reason.TOO_MANY, detail=detail)
         if peer in self.dialer.open:
             self.dialer.end(peer)
             self.dialer.lost(peer, self._now)
@@ -237,7 +237,7 @@ class LinkSetup:
     def _refuse(self, connection: Connection, refusal: Refusal, who: str = "") -> None:
         """Log a refusal, and send it to the peer if the peer is able to read it."""
         if refusal.reason is not Reason.CROSSED:
-            self.log_problem(who or connection.who, refusal.reason, refusal.sentence)
+            self.log_problem(who or connection.who, refusal.reason, refusal.detail)
         cipher = connection.stream.cipher
         if connection.is_outgoing or (cipher is not None and not cipher.is_ready):
             self._end(connection, "")
@@ -256,24 +256,22 @@ class LinkSetup:
 
     def _was_refused(self, connection: Connection, refusal: Refusal) -> None:
         if refusal.reason is not Reason.CROSSED:
-            self.log_problem(
-                connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.sentence}"
-            )
+            self.log_problem(connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.detail}")
         self._end(connection, "")
 
     def _without_tls(self, connection: Connection, data: bytes) -> None:
         """Handle a peer that does not use TLS although this node does. Only a refusal is accepted from such a peer."""
         if not connection.is_outgoing:
             connection.stream.cipher = None  # so that the peer can read the reason
-            sentence = f"node {self._own.node} requires TLS: set --tls-dir on all nodes"
-            self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, sentence=sentence))
+            detail = f"node {self._own.node} requires TLS: set --tls-dir on all nodes"
+            self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, detail=detail))
             return
         refusal = _refusal_in(data)
         if refusal is not None:
             self._was_refused(connection, refusal)
         else:
-            sentence = f"{connection.peer} does not use TLS: set --tls-dir on all nodes"
-            self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, sentence=sentence))
+            detail = f"{connection.peer} does not use TLS: set --tls-dir on all nodes"
+            self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, detail=detail))
 
     def _failed(self, connection: Connection, error: OSError) -> None:
         if isinstance(error, ssl.SSLError):
@@ -289,22 +287,22 @@ class LinkSetup:
             self._end(connection, f"no answer within {HANDSHAKE_S:g} s")
         else:
             part = "TLS" if connection.state is ConnectionState.SECURING else "the handshake"
-            sentence = f"{connection.who} did not complete {part} within {HANDSHAKE_S:g} s"
-            self._refuse(connection, Refusal(reason=Reason.SILENT, sentence=sentence))
+            detail = f"{connection.who} did not complete {part} within {HANDSHAKE_S:g} s"
+            self._refuse(connection, Refusal(reason=Reason.SILENT, detail=detail))
 
-    def _unreachable(self, peer: str, sentence: str) -> None:
-        if sentence:
-            self.log_problem(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {sentence}")
+    def _unreachable(self, peer: str, detail: str) -> None:
+        if detail:
+            self.log_problem(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {detail}")
 
     def _evict_one(self) -> None:
         """Close the oldest connection of the host that has the most, so that a flooding host displaces only itself."""
         busiest = Counter(other.host for other in self._unidentified).most_common(1)[0][0]
         self._close(next(other for other in self._unidentified if other.host == busiest))
 
-    def _end(self, connection: Connection, sentence: str) -> None:
-        """Close a connection that did not become a link. `sentence` is logged if the connection was outgoing."""
+    def _end(self, connection: Connection, detail: str) -> None:
+        """Close a connection that did not become a link. `detail` is logged if the connection was outgoing."""
         if connection.is_outgoing:
-            self.dialer.failed(connection, sentence, self._now)
+            self.dialer.failed(connection, detail, self._now)
         else:
             self._close(connection)
 

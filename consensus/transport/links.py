@@ -291,4 +291,4 @@ class SocketLinks:
                     self._drop_link(link, f"nothing was received for {IDLE_S:g} s")
         self._setup.run_timers(now)
         if self.identity is not None:
-            self.identity.look(now)
+            self.identity.check_files(now)

@@ -16,8 +16,8 @@ from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.certificates import TlsFiles, load_certificate, tls_contexts
 
 EXPIRES_SOON = timedelta(days=30)
-LOOK_EVERY_S = 10.0
-SAY_EVERY_S = 86_400.0
+CHECK_EVERY_S = 10.0
+WARN_EVERY_S = 86_400.0
 _log = logging.getLogger(__name__)
 
 
@@ -33,7 +33,7 @@ class TlsIdentity:
         self._last_contents = files.contents()
         self.ends = load_certificate(files.certificate, "").not_valid_after_utc
         self._check_at, self._warn_at = now, now
-        self.look(now)
+        self.check_files(now)
 
     @property
     def server(self) -> ssl.SSLContext:
@@ -43,17 +43,17 @@ class TlsIdentity:
     def client(self) -> ssl.SSLContext:
         return self._contexts.client
 
-    def look(self, now: float) -> None:
+    def check_files(self, now: float) -> None:
         if now < self._check_at:
             return
-        self._check_at = now + LOOK_EVERY_S
+        self._check_at = now + CHECK_EVERY_S
         with contextlib.suppress(OSError):  # a file may be missing briefly while it is replaced
             contents = self._files.contents()
             if contents != self._last_contents:
                 self._last_contents = contents
                 self._reload()
         if now >= self._warn_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
-            self._warn_at = now + SAY_EVERY_S
+            self._warn_at = now + WARN_EVERY_S
             _log.warning(
                 "certificate_expires_soon %s on %s UTC: renew it with `quorate certs node %s --overwrite`",
                 self._files.certificate,

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 
 from quorate.consensus.errors import ConsensusError, PortInUse
-from quorate.consensus.transport.dialer import PATIENCE_S
+from quorate.consensus.transport.dialer import DIAL_DELAY_S
 from quorate.consensus.transport.handshake import Confirm, Hello, Identity, Reason
 from quorate.consensus.transport.link_setup import HANDSHAKE_S, UNIDENTIFIED_MAX
 from quorate.consensus.transport.links import IDLE_S, Connected, Disconnected, Received, SocketLinks
@@ -76,7 +76,7 @@ def test_simultaneous_dials_result_in_one_link(loop: Loop) -> None:
         for node in nodes:
             loop.add(node, SocketLinks(node, cluster=CLUSTER, clock=lambda node=node, times=times: times[node]))
         loop.nodes[lesser].dial(greater)
-        times[lesser] = PATIENCE_S
+        times[lesser] = DIAL_DELAY_S
         greater_calls_at = rng.choice([0, 0, 0, 1, 2, 3, 4, 6])
         # When: in any interleaving
         end = time.monotonic() + WITHIN_S
@@ -134,7 +134,7 @@ def test_a_node_with_the_lower_id_dials_after_a_wait(loop: Loop) -> None:
     for _ in range(30):
         loop.turn()
     assert loop.events[greater] == []
-    clock.ahead_s = PATIENCE_S + 0.1
+    clock.ahead_s = DIAL_DELAY_S + 0.1
     loop.until(lambda: loop.events[greater] == [Connected(lesser)])
 
 
@@ -217,7 +217,7 @@ def test_an_invalid_handshake_is_refused_with_a_reason_and_does_not_affect_other
         # Then
         refusal = stranger.refusal()
         assert refusal.reason is reason
-        assert len(refusal.sentence) > 20
+        assert len(refusal.detail) > 20
         assert stranger.hear() is None
         stranger.close()
         assert_works(loop, own, peer)
@@ -433,7 +433,7 @@ def test_a_hanging_dns_lookup_does_not_block_receive(loop: Loop, monkeypatch: py
     monkeypatch.setattr(socket, "getaddrinfo", hanging)
     # When
     loop.nodes[greater].dial(named)
-    clock.ahead_s = PATIENCE_S + 0.1
+    clock.ahead_s = DIAL_DELAY_S + 0.1
     for _ in range(5):
         assert_works(loop, lesser, greater)
     assert not answered.is_set()
@@ -472,7 +472,7 @@ def test_an_invalid_peer_address_is_logged_and_does_not_affect_other_links(
     clock = Clock()
     (third,) = ordered_addresses(1)
     loop.add(third, SocketLinks(third, cluster=CLUSTER, clock=clock)).dial(peer)
-    clock.ahead_s = PATIENCE_S + 0.1
+    clock.ahead_s = DIAL_DELAY_S + 0.1
     loop.until(lambda: "cannot connect to" in caplog.text)
     assert_works(loop, lesser, greater)
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
 from quorate.consensus.transport.certificates import TlsFiles
-from quorate.consensus.transport.dialer import PATIENCE_S, REDIAL_S
+from quorate.consensus.transport.dialer import DIAL_DELAY_S, REDIAL_S
 from quorate.consensus.transport.frames import FrameWriter
 from quorate.consensus.transport.handshake import (
     Confirm,
@@ -46,7 +46,7 @@ def something(rng: random.Random, own: str, other: str) -> bytes:
         Hello(own=identity, to=rng.choice(names)),
         Welcome(own=identity, protocol=rng.choice([0, 1, 1, 2])),
         Confirm(),
-        Refusal(reason=rng.choice(list(Reason)), sentence="because\x1b[2J"),
+        Refusal(reason=rng.choice(list(Reason)), detail="because\x1b[2J"),
     ]
     writer = FrameWriter()
     parts = []
@@ -122,7 +122,7 @@ def test_random_replies_to_a_dial_do_not_stop_the_loop(loop: Loop, tmp_path: Pat
         # When
         while answered < STRANGERS:
             assert time.monotonic() < end
-            clock.ahead_s += rng.choice([REDIAL_S, PATIENCE_S])
+            clock.ahead_s += rng.choice([REDIAL_S, DIAL_DELAY_S])
             loop.turn(0.001)
             with suppress(BlockingIOError):
                 called, _ = server.accept()

@@ -13,12 +13,12 @@ import pytest
 
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
 from quorate.consensus.transport.certificates import TlsFiles
-from quorate.consensus.transport.dialer import PATIENCE_S
+from quorate.consensus.transport.dialer import DIAL_DELAY_S
 from quorate.consensus.transport.handshake import Hello, Identity, Reason
 from quorate.consensus.transport.link_setup import HANDSHAKE_S
 from quorate.consensus.transport.links import Connected, Disconnected, Received, SocketLinks
 from quorate.consensus.transport.stream import OUT_BYTES_MAX
-from quorate.consensus.transport.tls_identity import LOOK_EVERY_S
+from quorate.consensus.transport.tls_identity import CHECK_EVERY_S
 from tests.integration.key_service.raw_peer import CLUSTER, WITHIN_S, Clock, Loop, RawPeer, ordered_addresses
 
 pytestmark = pytest.mark.integration
@@ -81,7 +81,7 @@ def test_simultaneous_dials_result_in_one_link(loop: Loop, folder: Path) -> None
             loop.add(node, links)
         loop.nodes[lesser].dial(greater)
         loop.nodes[greater].dial(lesser)
-        times[lesser] = PATIENCE_S
+        times[lesser] = DIAL_DELAY_S
         # When
         end = time.monotonic() + WITHIN_S
         turns_after = 0
@@ -107,8 +107,8 @@ def test_a_certificate_of_another_node_is_refused(loop: Loop, folder: Path, capl
     # Then
     refusal = thief.refusal()
     assert refusal.reason is Reason.CERTIFICATE
-    assert f"names {peer}" in refusal.sentence
-    assert refusal.sentence in caplog.text
+    assert f"names {peer}" in refusal.detail
+    assert refusal.detail in caplog.text
     thief.close()
     honest = RawPeer(loop, own, context(files(folder, peer), folder / "ca.crt"))
     honest.join(peer)
@@ -282,13 +282,13 @@ def test_invalid_renewed_files_leave_the_old_certificate_in_use(
     links = loop.add(own, secured(folder, own, lambda: time.monotonic() + ahead_s[0]))
     before = links.identity.ends
     files(folder, own).certificate.write_text("half of a")
-    ahead_s[0] += LOOK_EVERY_S
+    ahead_s[0] += CHECK_EVERY_S
     loop.until(lambda: "is not a certificate in PEM format" in caplog.text)
     honest = RawPeer(loop, own, context(files(folder, peer), folder / "ca.crt"))
     honest.join(peer)
     loop.until(lambda: loop.events[own] == [Connected(peer)])
     honest.close()
     make_node_certificate(folder, own, days=900, overwrite=True)
-    ahead_s[0] += LOOK_EVERY_S
+    ahead_s[0] += CHECK_EVERY_S
     loop.until(lambda: links.identity.ends > before)
     assert caplog.text.count("certificate_not_renewed") == 1

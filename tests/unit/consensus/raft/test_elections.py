@@ -22,7 +22,7 @@ def answer(pre_vote: PreVote, peer: str, round_: int, *, granted: bool = True, o
     ("changes", "granted"),
     [
         ({}, True),
-        ({"leader_heard_ago_s": 0.39}, False),
+        ({"leader_silent_for_s": 0.39}, False),
         ({"candidate_term": 4}, False),
         ({"candidate_end": LogEnd(3, 9)}, False),
         ({"candidate_end": LogEnd(2, 99)}, False),
@@ -37,7 +37,7 @@ def test_a_node_would_vote_only_without_a_leader_for_a_newer_term_and_a_log_as_l
         "candidate_end": LogEnd(3, 10),
         "own_term": 4,
         "own_end": LogEnd(3, 10),
-        "leader_heard_ago_s": 0.4,
+        "leader_silent_for_s": 0.4,
         "election_timeout_min_s": 0.4,
     }
     assert would_vote(**{**asked, **changes}) is granted  # type: ignore[arg-type]

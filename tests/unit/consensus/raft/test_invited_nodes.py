@@ -26,13 +26,13 @@ def test_who_does_not_come_is_called_no_more_and_who_is_there_stays() -> None:
     node = RaftNode(environment, opened(new_disk(), node=OWN, founders=(OWN,)), None)  # type: ignore[arg-type]
     peers = node._peers
     peers.invite([MISTYPED, THERE], 0.0)
-    peers.link_came(THERE)
+    peers.on_connected(THERE)
     # When
-    peers.look(INVITED_S - 1)
+    peers.expire_invitations(INVITED_S - 1)
     assert links.dialled == {MISTYPED, THERE}
-    peers.look(INVITED_S)
+    peers.expire_invitations(INVITED_S)
     # Then
     assert links.dialled == {THERE}
-    peers.link_went(THERE)
-    peers.look(2 * INVITED_S)
+    peers.on_disconnected(THERE)
+    peers.expire_invitations(2 * INVITED_S)
     assert links.dialled == set()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from quorate.consensus.replica.wakeups import CHAINS, STANDSTILL_S, Waiter, WakeupChains
+from quorate.consensus.replica.wakeups import CHAINS, STALL_S, Waiter, WakeupChains
 
 pytestmark = pytest.mark.unit
 WITHIN_S = 10.0
@@ -46,7 +46,7 @@ def test_all_callers_of_a_batch_are_woken_by_one_wake() -> None:
     wakeups.adopt()
     for waiter in callers.waiters:
         wakeups.ended(waiter)
-    wakeups.pass_on(0.0)
+    wakeups.wake_chains(0.0)
     callers.join()
     assert sorted(callers.awake) == list(range(50))
 
@@ -61,8 +61,8 @@ def test_a_chain_that_stands_still_is_woken_as_a_whole() -> None:
         wakeups.ended(waiter)
     wait_s = wakeups.before_wait(1.0, now=1.0)
     assert callers.awake == []
-    assert wait_s <= STANDSTILL_S, "the Raft thread must come back to look"
-    wakeups.pass_on(1.0 + 2 * STANDSTILL_S)
+    assert wait_s <= STALL_S, "the Raft thread must come back to look"
+    wakeups.wake_chains(1.0 + 2 * STALL_S)
     callers.join()
     assert wakeups.before_wait(1.0, now=2.0) == 1.0
 

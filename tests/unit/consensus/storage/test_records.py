@@ -39,7 +39,7 @@ def batch(data: bytes, *records: tuple[int, int, bytes]) -> bytes:
     """`data` and one more batch behind it: records as (kind, index, payload)."""
     start = len(data)
     for kind, index, payload in records:
-        data += encode_record(kind, index, 1, payload, batch=start, place=len(data), seed=header().seed)
+        data += encode_record(kind, index, 1, payload, batch=start, offset=len(data), seed=header().seed)
     return data
 
 
@@ -198,7 +198,7 @@ def test_a_record_copied_to_another_place_or_hidden_in_a_payload_counts_for_noth
     record = good[len(HEADER_DATA) :]
     assert scanned(HEADER_DATA + bytes(8) + record)[1].good_bytes == len(HEADER_DATA)
 
-    foreign = encode_record(KIND_SEAL, 0, 0, b"", batch=1 << 40, place=len(good) + 8, seed=0)
+    foreign = encode_record(KIND_SEAL, 0, 0, b"", batch=1 << 40, offset=len(good) + 8, seed=0)
     hidden = batch(good, (KIND_ENTRY, 2, bytes(4) + foreign))
     assert scanned(page_lost(hidden, len(good), len(good) + 8))[1].proof is None
 

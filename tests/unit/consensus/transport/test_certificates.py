@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.authority import make_authority, make_node_certificate, make_worker_certificate
 from quorate.consensus.transport.certificates import TlsFiles, certified_uris, load_certificate, tls_contexts
-from quorate.consensus.transport.tls_identity import SAY_EVERY_S, TlsIdentity
+from quorate.consensus.transport.tls_identity import WARN_EVERY_S, TlsIdentity
 
 pytestmark = pytest.mark.unit
 
@@ -130,9 +130,9 @@ def test_an_expired_certificate_is_refused_and_one_that_ends_soon_is_announced(
     caplog.set_level(logging.WARNING)
     make_node_certificate(folder, NODE, overwrite=True, days=20)
     identity = TlsIdentity(files, NODE, now=0.0)
-    identity.look(SAY_EVERY_S / 2)
+    identity.check_files(WARN_EVERY_S / 2)
     assert caplog.text.count("certificate_expires_soon") == 1
-    identity.look(SAY_EVERY_S)
+    identity.check_files(WARN_EVERY_S)
     assert caplog.text.count("certificate_expires_soon") == 2
 
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.transport.dialer import PATIENCE_S, REDIAL_S, RedialTimer
+from quorate.consensus.transport.dialer import DIAL_DELAY_S, REDIAL_S, RedialTimer
 from quorate.consensus.transport.frames import FrameError
 from quorate.consensus.transport.handshake import (
     Confirm,
@@ -19,13 +19,19 @@ from quorate.consensus.transport.handshake import (
     Reason,
     Refusal,
     Welcome,
+    answer_hello,
+    answer_welcome,
     choose_protocol,
     decode_handshake,
     encode_handshake,
-    judge_hello,
-    judge_welcome,
 )
-from quorate.consensus.transport.log_limiter import AGAIN_S, LINES_MAX, LINES_WITHIN_S, REMEMBERED_MAX, LogLimiter
+from quorate.consensus.transport.log_limiter import (
+    LINES_MAX,
+    LINES_WITHIN_S,
+    REMEMBERED_MAX,
+    REPEAT_AFTER_S,
+    LogLimiter,
+)
 
 pytestmark = pytest.mark.unit
 
@@ -35,9 +41,9 @@ HELLO = Hello(own=PEER, to="a:1")
 
 
 def test_a_node_of_the_same_cluster_is_welcome() -> None:
-    assert judge_hello(HELLO, OWN, None) == Welcome(own=OWN, protocol=OWN.protocol_max)
-    assert judge_hello(HELLO, OWN, {"quorate:b:1"}) == Welcome(own=OWN, protocol=OWN.protocol_max)
-    assert judge_welcome(Welcome(own=PEER, protocol=2), OWN, "b:1", None) == Confirm()
+    assert answer_hello(HELLO, OWN, None) == Welcome(own=OWN, protocol=OWN.protocol_max)
+    assert answer_hello(HELLO, OWN, {"quorate:b:1"}) == Welcome(own=OWN, protocol=OWN.protocol_max)
+    assert answer_welcome(Welcome(own=PEER, protocol=2), OWN, "b:1", None) == Confirm()
 
 
 @pytest.mark.parametrize(
@@ -54,10 +60,10 @@ def test_a_node_of_the_same_cluster_is_welcome() -> None:
     ],
 )
 def test_a_caller_is_refused_by_name(hello: Hello, certified: set[str] | None, reason: Reason, said: str) -> None:
-    verdict = judge_hello(hello, OWN, certified)
+    verdict = answer_hello(hello, OWN, certified)
     assert isinstance(verdict, Refusal)
     assert verdict.reason is reason
-    assert said in verdict.sentence
+    assert said in verdict.detail
 
 
 @pytest.mark.parametrize(
@@ -71,7 +77,7 @@ def test_a_caller_is_refused_by_name(hello: Hello, certified: set[str] | None, r
     ],
 )
 def test_who_was_called_is_refused_by_name(welcome: Welcome, certified: set[str] | None, reason: Reason) -> None:
-    verdict = judge_welcome(welcome, OWN, "b:1", certified)
+    verdict = answer_welcome(welcome, OWN, "b:1", certified)
     assert isinstance(verdict, Refusal)
     assert verdict.reason is reason
 
@@ -84,13 +90,13 @@ def test_the_newest_common_protocol_is_chosen(low: int, high: int, chosen: int |
 
 
 @pytest.mark.parametrize(
-    "word", [HELLO, Welcome(own=OWN, protocol=1), Confirm(), Refusal(reason=Reason.CROSSED, sentence="it calls itself")]
+    "word", [HELLO, Welcome(own=OWN, protocol=1), Confirm(), Refusal(reason=Reason.CROSSED, detail="it calls itself")]
 )
 def test_words_survive_the_way(word: HandshakeMessage) -> None:
     assert decode_handshake(encode_handshake(word)) == word
 
 
-@given(st.sampled_from([HELLO, Welcome(own=OWN, protocol=1), Refusal(reason=Reason.SILENT, sentence="s")]), st.data())
+@given(st.sampled_from([HELLO, Welcome(own=OWN, protocol=1), Refusal(reason=Reason.SILENT, detail="s")]), st.data())
 def test_a_word_with_a_foreign_field_is_a_frame_error(word: HandshakeMessage, data: st.DataObject) -> None:
     message: dict[str, Any] = encode_handshake(word)
     field = data.draw(st.sampled_from([name for name in message if name != "type"]))
@@ -106,14 +112,14 @@ def test_a_word_that_is_none_and_letters_for_the_terminal_are_refused() -> None:
     with pytest.raises(FrameError, match="unprintable characters"):
         decode_handshake(encode_handshake(replace(HELLO, to="\x1b[2J")))
     said = decode_handshake({"type": "refusal", "reason": "of the future", "sentence": "no\x1b[2J"})
-    assert said == Refusal(reason=Reason.RUBBISH, sentence="no?[2J")
+    assert said == Refusal(reason=Reason.RUBBISH, detail="no?[2J")
 
 
 def test_the_greater_id_calls_at_once_and_the_other_after_a_while_without_a_link() -> None:
     greater, lesser = RedialTimer.of("b:1", "a:1", 10.0), RedialTimer.of("a:1", "b:1", 10.0)
     assert greater.is_due(10.0)
-    assert not lesser.is_due(10.0 + PATIENCE_S - 0.1)
-    assert lesser.is_due(10.0 + PATIENCE_S)
+    assert not lesser.is_due(10.0 + DIAL_DELAY_S - 0.1)
+    assert lesser.is_due(10.0 + DIAL_DELAY_S)
     greater.started(10.0)
     assert not greater.is_due(10.0 + REDIAL_S - 0.1)
     assert greater.is_due(10.0 + REDIAL_S)
@@ -127,25 +133,25 @@ def test_a_link_that_is_lost_at_once_does_not_make_calls_in_a_circle() -> None:
     greater.lost(90.0)
     assert greater.is_due(90.0)
     lesser.lost(90.0)
-    assert not lesser.is_due(90.0 + PATIENCE_S - 0.1)
+    assert not lesser.is_due(90.0 + DIAL_DELAY_S - 0.1)
 
 
 def test_a_trouble_is_said_once_and_again_after_a_while() -> None:
     refusals = LogLimiter()
-    assert refusals.is_worth_a_line("b:1", "silent", 0.0)
-    assert not any(refusals.is_worth_a_line("b:1", "silent", now) for now in (0.1, 5.0, AGAIN_S - 1))
-    assert refusals.is_worth_a_line("b:1", "rubbish", 5.0)
-    assert refusals.is_worth_a_line("b:1", "silent", AGAIN_S + 1)
+    assert refusals.should_log("b:1", "silent", 0.0)
+    assert not any(refusals.should_log("b:1", "silent", now) for now in (0.1, 5.0, REPEAT_AFTER_S - 1))
+    assert refusals.should_log("b:1", "rubbish", 5.0)
+    assert refusals.should_log("b:1", "silent", REPEAT_AFTER_S + 1)
     refusals.forget("b:1")
-    assert refusals.is_worth_a_line("b:1", "rubbish", AGAIN_S + 2)
-    assert refusals.counted == 7
+    assert refusals.should_log("b:1", "rubbish", REPEAT_AFTER_S + 2)
+    assert refusals.problem_count == 7
 
 
 def test_a_thousand_strangers_fill_neither_the_log_nor_the_memory() -> None:
     refusals = LogLimiter()
-    said = sum(refusals.is_worth_a_line(f"host{n}", "silent", n / 1000) for n in range(1000))
+    said = sum(refusals.should_log(f"host{n}", "silent", n / 1000) for n in range(1000))
     assert said == LINES_MAX
     for minute in range(1, 100):
         for n in range(LINES_MAX):
-            assert refusals.is_worth_a_line(f"{minute}-{n}", "silent", minute * LINES_WITHIN_S * 2)
-    assert len(refusals._said_at) <= REMEMBERED_MAX
+            assert refusals.should_log(f"{minute}-{n}", "silent", minute * LINES_WITHIN_S * 2)
+    assert len(refusals._logged_at) <= REMEMBERED_MAX
