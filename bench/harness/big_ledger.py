@@ -13,7 +13,7 @@ from pathlib import Path
 from bench.harness.ledger_node import CLUSTER
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import split
+from quorate.consensus.ledger.sharded_bitmap import from_ranges
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
@@ -29,9 +29,9 @@ LAST_INDEX, TERM = 1_000, 1
 def big_ledger(*, dense: int = DENSE_KEYS, scattered: int = SCATTERED_KEYS) -> list[tuple[str, bytes]]:
     """Return the sections of the large ledger's snapshot."""
     ledger = LedgerMachine()
-    ledger.executed.mark(split([1, dense + 1]), Outcome.DONE)
+    ledger.executed.mark(from_ranges([1, dense + 1]), Outcome.DONE)
     chosen = sorted(random.Random(1).sample(range(dense + 1, KEYS_END), scattered))
-    ledger.executed.mark(split([bound for key in chosen for bound in (key, key + 1)]), Outcome.DONE)
+    ledger.executed.mark(from_ranges([bound for key in chosen for bound in (key, key + 1)]), Outcome.DONE)
     ledger.blocks.next_key = KEYS_END
     return list(ledger.freeze())
 

@@ -20,13 +20,13 @@ from quorate.consensus.ledger.packed_rows import Change, PackedRows, Row
 from quorate.consensus.ledger.sharded_bitmap import (
     SHARD_BITS,
     Keys,
-    common,
-    gathered,
+    difference,
+    from_keys,
+    from_ranges,
     has,
-    joined,
-    listed,
-    split,
-    without,
+    intersection,
+    to_list,
+    union,
 )
 
 FIRST_ATTEMPT = 1  # the first number in the row of a first claim: `after` 0, attempt 1
@@ -66,8 +66,8 @@ class ClaimRows:
             for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
                 found += self._rows.within(start, stop)
         if self._bitmaps:
-            keys = split(bounds)
-            first_claims = [key for claimed in self._bitmaps.values() for key in listed(common(keys, claimed))]
+            keys = from_ranges(bounds)
+            first_claims = [key for claimed in self._bitmaps.values() for key in to_list(intersection(keys, claimed))]
             if first_claims:
                 return sorted(found + first_claims)
         return found
@@ -78,19 +78,19 @@ class ClaimRows:
             base = number << SHARD_BITS
             if self._rows.any_within(base + part.min(), base + part.max() + 1):
                 return False
-        if any(common(keys, claimed) for claimed in self._bitmaps.values()):
+        if any(intersection(keys, claimed) for claimed in self._bitmaps.values()):
             return False
-        self._bitmaps[session] = joined(self._bitmaps.get(session, {}), keys)
+        self._bitmaps[session] = union(self._bitmaps.get(session, {}), keys)
         return True
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
         """Return those of `keys`, which must not be empty, that are in this session's bitmap of first claims."""
         claimed = self._bitmaps.get(session)
-        return {} if claimed is None else common(gathered(keys), claimed)
+        return {} if claimed is None else intersection(from_keys(keys), claimed)
 
     def drop_first(self, session: int, keys: Keys) -> None:
         """Remove keys from this session's bitmap of first claims."""
-        remaining = without(self._bitmaps[session], keys)
+        remaining = difference(self._bitmaps[session], keys)
         if remaining:
             self._bitmaps[session] = remaining
         else:
@@ -100,9 +100,9 @@ class ClaimRows:
         """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
         self._rows.change(changes)
         if self._bitmaps and changes:
-            keys = gathered([key for key, _ in changes])
+            keys = from_keys([key for key, _ in changes])
             for session, claimed in list(self._bitmaps.items()):
-                if common(keys, claimed):
+                if intersection(keys, claimed):
                     self.drop_first(session, keys)
 
     def rows(self) -> Iterator[tuple[int, int, int]]:
@@ -138,7 +138,7 @@ def _with_first_claims(bitmaps: FirstClaims, keys: Sequence[int], rows: list[Row
 
 def _first_rows(bitmaps: FirstClaims) -> list[tuple[int, int, int]]:
     return sorted(
-        (key, FIRST_ATTEMPT, session << FLAG_BITS) for session, claimed in bitmaps.items() for key in listed(claimed)
+        (key, FIRST_ATTEMPT, session << FLAG_BITS) for session, claimed in bitmaps.items() for key in to_list(claimed)
     )
 
 

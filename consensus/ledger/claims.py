@@ -39,7 +39,7 @@ from quorate.consensus.ledger.executed import Executed, Outcome
 from quorate.consensus.ledger.packed_map import PackedMap
 from quorate.consensus.ledger.packed_rows import Change, Row
 from quorate.consensus.ledger.sessions import Sessions
-from quorate.consensus.ledger.sharded_bitmap import Keys, count, gathered, split
+from quorate.consensus.ledger.sharded_bitmap import Keys, count, from_keys, from_ranges
 from quorate.consensus.ledger.table import Context
 
 COMMAND_KEYS_MAX = 8192  # limit for commands that answer per key; fewer keys than this fit in an entry
@@ -154,7 +154,7 @@ class Claims:
             case [Opcode.CLAIM, int(session), pairs]:
                 self._sessions.require_open(session)
                 keys, afters = self.pairs(pairs)
-                if len(keys) > 1 and not any(afters) and self._claim_first(session, gathered(keys)):
+                if len(keys) > 1 and not any(afters) and self._claim_first(session, from_keys(keys)):
                     return [ClaimKind.GO, 1, session] * len(keys)
                 return self._claim_all(session, keys, afters)
             case [Opcode.RELEASE, int(session), pairs]:
@@ -251,7 +251,7 @@ class Claims:
         keys = encode_runs(claim.key for claim in doubted)
         match decision:
             case Decision.EXECUTED:
-                self._executed.mark(split(list(accumulate(keys))), Outcome.DONE)
+                self._executed.mark(from_ranges(list(accumulate(keys))), Outcome.DONE)
                 self.drop(doubted)
             case Decision.RETRY:
                 retried = [

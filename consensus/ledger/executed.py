@@ -14,7 +14,15 @@ from typing import Any
 import msgpack
 
 from quorate.consensus.ledger.commands import CommandRefused, Origin
-from quorate.consensus.ledger.sharded_bitmap import FEW_KEYS, Keys, ShardedBitmap, count, listed, split, without
+from quorate.consensus.ledger.sharded_bitmap import (
+    FEW_KEYS,
+    Keys,
+    ShardedBitmap,
+    count,
+    difference,
+    from_ranges,
+    to_list,
+)
 
 
 class Outcome(enum.StrEnum):
@@ -73,11 +81,11 @@ class Executed:
 
         Any thread may call this.
         """
-        keys = split(bounds)
+        keys = from_ranges(bounds)
         executed = self._all.common(keys)
         others = {outcome: count(marked.common(executed)) for outcome, marked in self._others.items()}
         done = count(executed) - sum(others.values())
-        return {Outcome.DONE: done, **others}, listed(without(keys, executed))
+        return {Outcome.DONE: done, **others}, to_list(difference(keys, executed))
 
     def among(self, keys: Sequence[int]) -> set[int]:
         """Return the same result as `found`, by the cheapest method for this number of keys."""
@@ -92,7 +100,7 @@ class Executed:
     def mark(self, keys: Keys, outcome: Outcome) -> Keys:
         """Mark keys with this outcome. Return the keys that were already executed, which keep their outcome."""
         already = self._all.common(keys)
-        new_keys = without(keys, already) if already else keys
+        new_keys = difference(keys, already) if already else keys
         if outcome is not Outcome.DONE:
             self._others[outcome].add(new_keys)  # first, so that no concurrent reader sees the key as DONE
         self._all.add(new_keys)

@@ -25,7 +25,7 @@ from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_run
 from quorate.consensus.ledger.executed import Executed, Outcome
 from quorate.consensus.ledger.packed_rows import Row
 from quorate.consensus.ledger.sessions import Sessions
-from quorate.consensus.ledger.sharded_bitmap import Keys, count, has, listed, split, without
+from quorate.consensus.ledger.sharded_bitmap import Keys, count, difference, from_ranges, has, to_list
 from quorate.consensus.ledger.table import Context
 
 DOUBLE_EFFECTS_KEPT = 1000  # the newest are kept for operators, but all are counted
@@ -113,14 +113,14 @@ class Marks:
         if overtaken:
             bounds = _ranges_without(bounds, overtaken)
             entries = [entry for entry in entries if entry.session == session]
-        keys = split(bounds)
+        keys = from_ranges(bounds)
         already = self._executed.mark(keys, outcome)
         self._claims.drop(entries)
         self._record_double_effects(
             [DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken_over]
         )
-        newly_marked = without(keys, already) if late else {}
-        return [encode_runs(listed(newly_marked)), encode_runs(listed(already)), encode_runs(overtaken)]
+        newly_marked = difference(keys, already) if late else {}
+        return [encode_runs(to_list(newly_marked)), encode_runs(to_list(already)), encode_runs(overtaken)]
 
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
@@ -175,7 +175,7 @@ class Marks:
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
         newly_marked = encode_runs([*unclaimed, *(key for key, _ in marked)])
-        self._executed.mark(split(list(accumulate(newly_marked))), outcome)
+        self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
         flagged = self._claims.finish(marked)
         self._remember_winners([entry for entry in flagged if entry.disturbed or entry.resolved])
         self._record_double_effects(doubles)
@@ -183,7 +183,7 @@ class Marks:
 
     def _cancel(self, bounds: list[int]) -> list[int]:
         """Cancel the keys that are not claimed. A key with an ended or released claim counts as not claimed."""
-        keys = listed(split(bounds))
+        keys = to_list(from_ranges(bounds))
         entries = {entry.key: entry for entry in self._claims.within(bounds)}
         answers: list[int] = []
         cancelled: list[int] = []
@@ -197,7 +197,7 @@ class Marks:
             else:
                 cancelled.append(key)
                 answers += (CancelKind.CANCELLED, 0)
-        self._executed.mark(split(list(accumulate(encode_runs(cancelled)))), Outcome.CANCELLED)
+        self._executed.mark(from_ranges(list(accumulate(encode_runs(cancelled)))), Outcome.CANCELLED)
         self._claims.drop([entries[key] for key in cancelled if key in entries])
         return answers
 

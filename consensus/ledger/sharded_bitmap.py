@@ -38,7 +38,7 @@ Shard: TypeAlias = "BitMap | array[int]"  # the keys' low bits; an array holds a
 Keys = dict[int, BitMap]  # shard number -> keys within the shard
 
 
-def split(bounds: Sequence[int]) -> Keys:
+def from_ranges(bounds: Sequence[int]) -> Keys:
     """Convert the ascending ranges `[first, stop, first, stop, ...]` to one bitmap per shard."""
     if not bounds:
         return {}
@@ -66,7 +66,7 @@ def _within_shard(bounds: Sequence[int], base: int) -> BitMap:
     return keys
 
 
-def gathered(keys: Sequence[int]) -> Keys:
+def from_keys(keys: Sequence[int]) -> Keys:
     """Convert keys to one bitmap per shard. They may be in any order, but there must be at least one."""
     first, last = min(keys) >> SHARD_BITS, max(keys) >> SHARD_BITS
     if first == last:
@@ -78,7 +78,7 @@ def gathered(keys: Sequence[int]) -> Keys:
     return {number: BitMap(lows) for number, lows in by_shard.items()}
 
 
-def listed(keys: Keys) -> list[int]:
+def to_list(keys: Keys) -> list[int]:
     """Return the full keys in ascending order."""
     return [(number << SHARD_BITS) + low for number in sorted(keys) for low in keys[number]]
 
@@ -92,16 +92,16 @@ def count(keys: Keys) -> int:
     return sum(map(len, keys.values()))
 
 
-def common(keys: Keys, others: Keys) -> Keys:
+def intersection(keys: Keys, others: Keys) -> Keys:
     return {number: both for number, part in keys.items() if number in others and (both := part & others[number])}
 
 
-def joined(keys: Keys, others: Keys) -> Keys:
+def union(keys: Keys, others: Keys) -> Keys:
     merged = {number: keys[number] | part if number in keys else part for number, part in others.items()}
     return {**keys, **merged}
 
 
-def without(keys: Keys, others: Keys) -> Keys:
+def difference(keys: Keys, others: Keys) -> Keys:
     return {
         number: rest for number, part in keys.items() if (rest := part - others[number] if number in others else part)
     }
@@ -138,7 +138,7 @@ class ShardedBitmap:
 
     def found(self, keys: Sequence[int]) -> set[int]:
         """Return those of `keys`, in any order, that are in the set. For many keys, this is 10x faster than `in`."""
-        return set(listed(self.common(gathered(keys))))
+        return set(to_list(self.common(from_keys(keys))))
 
     def add(self, keys: Keys) -> None:
         """Add keys, none of which may be in the set yet."""

@@ -10,7 +10,7 @@ from quorate.consensus.ledger.claim import Claim
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import split
+from quorate.consensus.ledger.sharded_bitmap import from_ranges
 from quorate.consensus.ledger.table import Context, Table
 
 NODE, PROPOSER = "memory", 1
@@ -114,7 +114,7 @@ class SingleLedger:
             key: The key to mark.
             outcome: The outcome to record. A key keeps its first outcome.
         """
-        self._executed.mark(split([key, key + 1]), outcome)
+        self._executed.mark(from_ranges([key, key + 1]), outcome)
 
     def outcome(self, key: int) -> Outcome | None:
         """Return the outcome of a key, or `None` if it has not been executed.

@@ -20,7 +20,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import gathered
+from quorate.consensus.ledger.sharded_bitmap import from_keys
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.workers import Capacity
 
@@ -36,7 +36,7 @@ class Reads(KeyReads):
         self._raft = SimpleNamespace(ledger=self.machine)  # type: ignore[assignment]
 
     def mark(self, *keys: int) -> None:
-        self.machine.executed.mark(gathered(keys), Outcome.DONE)
+        self.machine.executed.mark(from_keys(keys), Outcome.DONE)
 
 
 @dataclass

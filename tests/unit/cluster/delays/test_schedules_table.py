@@ -12,7 +12,7 @@ from quorate.cluster.engine.tables.schedules import SchedulesTable, add, confirm
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import split
+from quorate.consensus.ledger.sharded_bitmap import from_ranges
 
 pytestmark = pytest.mark.unit
 
@@ -89,7 +89,7 @@ def test_run_now_is_safe_to_repeat_with_its_key(table: Table) -> None:
     assert state.open == (Firing(2000, 5),)
     table.do(confirm("s", [5]))
     table.do(run("s", 5), 4000)
-    table.machine.executed.mark(split([5, 7]), Outcome.DONE)
+    table.machine.executed.mark(from_ranges([5, 7]), Outcome.DONE)
     table.do(run("s", 5), 4000)
     state = table.get("s")
     assert state is not None

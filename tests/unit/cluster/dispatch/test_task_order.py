@@ -21,7 +21,7 @@ from quorate.cluster.engine.tables.order_upkeep import SKIP_AFTER_S, OrderUpkeep
 from quorate.cluster.engine.tables.task_order import OrderTable, append, confirm, remove, skip
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import gathered
+from quorate.consensus.ledger.sharded_bitmap import from_keys
 from quorate.outbox import Outbox
 
 pytestmark = pytest.mark.unit
@@ -54,7 +54,7 @@ class Ledger:
         return self.table.apply(command, self._context)
 
     def mark(self, *keys: int) -> None:
-        self.executed.mark(gathered(keys), Outcome.DONE)
+        self.executed.mark(from_keys(keys), Outcome.DONE)
 
     def look(self, now: float) -> None:
         for command in self.upkeep.poll(now):

@@ -12,7 +12,7 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.claim import Decision
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import DOUBLE_EFFECTS_KEPT, WINNERS_KEPT, CancelKind, DoubleEffect
-from quorate.consensus.ledger.sharded_bitmap import split
+from quorate.consensus.ledger.sharded_bitmap import from_ranges
 from quorate.consensus.operations import CancelAnswer, ExecuteAnswer, Operation
 from tests.ledger_driver import Driver, Refusal
 
@@ -95,7 +95,7 @@ def test_marks_of_a_snapshot_of_the_first_version_are_read(ledger: Driver) -> No
     pieces = [msgpack.packb([7, [[5, 3, 1], [6, 3, 0]], [[8, 2]]])]
     for machine in (ledger.machine, ledger.twin):
         machine.marks.load(pieces, 1)
-        machine.executed.mark(split([8, 9]), Outcome.DONE)
+        machine.executed.mark(from_ranges([8, 9]), Outcome.DONE)
     assert ledger.do(operations.execute([(8, 1)]), a) == [ALREADY]
     assert ledger.machine.marks.double_effects() == [
         DoubleEffect(5, 3, 1),
