@@ -40,29 +40,31 @@ from quorate.executor.handlers.registry import handler
 from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
 from quorate.executor.languages.find_java import find_java
 from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
+from quorate.executor.stats import (
+    ExecutorStatistics,
+    HandlerRuns,
+    HandlerStatistics,
+    LaneStatistics,
+    RunnerStatistics,
+    TaskPlace,
+)
 from quorate.executor.submission import TaskFuture
 from quorate.executor.task import (
     Answer,
     CheckResult,
-    ExecutorStatistics,
     Fault,
     Form,
-    HandlerRuns,
-    HandlerStatistics,
     Label,
     Lane,
-    LaneStatistics,
     Level,
     Limits,
     Outcome,
     Progress,
     Reason,
     Resource,
-    RunnerStatistics,
     Sample,
     Status,
     Task,
-    TaskPlace,
 )
 from quorate.executor.typed_values.conversion import convert
 

@@ -25,23 +25,11 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source, of_modules
 from quorate.executor.owner_thread import OwnerThread
+from quorate.executor.stats import ExecutorStatistics, HandlerRuns, RunningTask, TaskPlace
 from quorate.executor.submission import SubmittedFunction, TaskFuture
 from quorate.executor.submitted_runs import SubmittedRuns
 from quorate.executor.system import gauges
-from quorate.executor.task import (
-    ExecutorStatistics,
-    HandlerRuns,
-    Label,
-    Lane,
-    Limits,
-    LogForm,
-    Outcome,
-    Progress,
-    Reason,
-    RunningTask,
-    Task,
-    TaskPlace,
-)
+from quorate.executor.task import Label, Lane, Limits, LogForm, Outcome, Progress, Reason, Task
 
 if TYPE_CHECKING:
     from quorate.executor.remote_workers.access import Access

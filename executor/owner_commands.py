@@ -20,7 +20,8 @@ from quorate.executor.lanes.handler_queue import UNLIMITED
 from quorate.executor.runners.supervisor import RunnerSupervisor
 from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import ExecutorStatistics, Lane, RunningTask, Status, TaskPlace
+from quorate.executor.stats import ExecutorStatistics, RunningTask, TaskPlace
+from quorate.executor.task import Lane, Status
 
 STOPPED = KillReason(number=None, status=Status.LOST, why="its node was stopped, and the grace period expired")
 

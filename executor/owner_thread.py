@@ -1,4 +1,6 @@
-"""The owner thread, which passes events to the scheduler and carries out its instructions on the runners (shell).
+"""The executor's main loop. It runs on the *owner thread*, which owns all of the executor's mutable state (shell).
+
+The loop passes events to the scheduler and carries out its instructions on the runners (the worker processes).
 
 Each turn reads messages from runners, accepts tasks and commands, runs timers, carries out instructions and reports
 outcomes. The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an
@@ -13,14 +15,14 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import assert_never
 
-from quorate.executor.capacity.snapshot import Snapshot
-from quorate.executor.engine.callbacks import Callbacks, call_back
+from quorate.executor.engine.callbacks import Callbacks
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.intake import CheckRequests, Intake, Item
 from quorate.executor.engine.message_dispatch import MessageDispatch
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.engine.reporter import Reporter
+from quorate.executor.engine.runner_requests import control_runner, forward_deaths, send_batch
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.errors import FrameError
@@ -29,7 +31,7 @@ from quorate.executor.handlers.guarantee import Guarantee, check_name
 from quorate.executor.handlers.source import Source
 from quorate.executor.labels.labels import Labels
 from quorate.executor.owner_commands import STOPPED, OwnerCommands
-from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
+from quorate.executor.pools.instructions import Instruction, Send, Start
 from quorate.executor.runners.messages import WorkerReady, parse_message
 from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.supervisor import RunnerSupervisor
@@ -47,7 +49,6 @@ GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0
 DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
 HOOKS_S = 2.0  # extra time for stop hooks when the executor stops, or after the last task of a long drain
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
-UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
 
 
 class OwnerThread:
@@ -79,11 +80,11 @@ class OwnerThread:
         self.on_tick: Callable[[float], None] | None = None
         self._intake, self._callbacks = intake, callbacks
         self._table = HandlerTable(handlers)
-        callable_ = self._table.callable
-        self.labels = Labels(callable_)
+        declarations = self._table.callable
+        self.labels = Labels(declarations)
         self.scheduler = Scheduler(
             self.labels,
-            handlers=callable_,
+            handlers=declarations,
             workers=workers,
             cores=cores,
             limits=limits,
@@ -100,11 +101,10 @@ class OwnerThread:
         self.supervisor = RunnerSupervisor(intake.fd, task_log, worker_memory_mb)
         self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
+        self._reporter = Reporter(self.scheduler, self._outcomes, self.dispatch, intake, callbacks)
         self._inbox: deque[Item] = deque()  # items still to be handled in this turn
-        self._accepted = 0
-        self._snapshot = Snapshot()
-        self._tick_s = 0.0
-        self._gauges_s = 0.0
+        self._next_tick_s = 0.0
+        self._next_gauges_s = 0.0
         self._gauges = Gauges()
 
     # The thread.
@@ -138,7 +138,7 @@ class OwnerThread:
         self._inbox.extend(self._intake.take())
         while self._inbox:
             self._accept(self._inbox.popleft(), now)
-        if now >= self._tick_s:
+        if now >= self._next_tick_s:
             self._tick(now)
         if supervisor.received:  # from remote workers, whose messages come in through the inbox
             self._dispatch_all(now)
@@ -148,13 +148,13 @@ class OwnerThread:
             self._carry_out(instruction, now)
         supervisor.write()
         if self._outcomes.deaths:
-            self._forward_deaths()
+            forward_deaths(self._outcomes.deaths, supervisor.runners.values())
         while self.versions.troubles:
             log.error(self.versions.troubles.pop(0))
-        self._report()
+        self._reporter.report()
 
     def _wait_s(self) -> float:
-        wait_s = min(self._tick_s, self.scheduler.backlog.gathers_until_s) - time.monotonic()
+        wait_s = min(self._next_tick_s, self.scheduler.backlog.gathers_until_s) - time.monotonic()
         if self.supervisor.has_ending:
             wait_s = min(wait_s, ENDING_TICK_S)
         if self.scheduler.backlog.rates:
@@ -184,25 +184,26 @@ class OwnerThread:
             self._offer(item, self._table.handlers, now)
 
     def _offer(self, tasks: Sequence[Task], handlers: Mapping[str, Handler], now: float) -> None:
-        self._accepted += len(tasks)
-        self._tick_s = min(self._tick_s, now + TICK_S)
-        self._gauges_s = min(self._gauges_s, now + GAUGES_S)
-        accepted, refused = self._table.split_runnable(tasks, handlers)
+        self._reporter.accepted += len(tasks)
+        self._next_tick_s = min(self._next_tick_s, now + TICK_S)
+        self._next_gauges_s = min(self._next_gauges_s, now + GAUGES_S)
+        runnable, refused = self._table.split_runnable(tasks, handlers)
         for task, status, text in refused:
             self._outcomes.end(task, status, text)
         if self.commands.stop_s is not None:
-            for task in accepted:
+            for task in runnable:
                 self._outcomes.end(task, Status.RETURNED)
             return
         try:
-            self.scheduler.offer(accepted, now)
+            self.scheduler.offer(runnable, now)
         except Exception:
-            self._outcomes.displaced(accepted)
+            self._outcomes.displaced(runnable)
             raise
 
     def _tick(self, now: float) -> None:
+        """Do the periodic work: inspect running tasks, kill runners that do not stop, and read the gauges."""
         supervisor, scheduler = self.supervisor, self.scheduler
-        self._tick_s = now + (IDLE_TICK_S if scheduler.is_idle else TICK_S)
+        self._next_tick_s = now + (IDLE_TICK_S if scheduler.is_idle else TICK_S)
         supervisor.keep_fork_server(now)
         if self.on_tick is not None:
             self.on_tick(now)
@@ -223,52 +224,21 @@ class OwnerThread:
             why = "the task did not stop after its cancellation"
             reason = KillReason(number=number, status=Status.CANCELLED, why=why)
             supervisor.runners[runner_number].kill(reason)
-        if now >= self._gauges_s:
-            self._gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
+        if now >= self._next_gauges_s:
+            self._next_gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
             share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
             scheduler.gauges(share, self._gauges.cpu_pressure(), now)
 
     # The scheduler's instructions.
 
     def _carry_out(self, instruction: Instruction, now: float) -> None:
+        runners = self.supervisor.runners
         if isinstance(instruction, Send):
-            self._send(instruction, now)
-            return
-        if isinstance(instruction, Start):
+            send_batch(runners[instruction.runner], instruction, self._table, self._outcomes, now)
+        elif isinstance(instruction, Start):
             self._start(instruction, now)
-            return
-        runner = self.supervisor.runners.get(instruction.runner)
-        if runner is None:
-            return  # the runner exited earlier in this turn
-        match instruction:
-            case Recall(numbers=numbers):
-                runner.recall(numbers)
-            case Kill(number=number, status=status, why=why):
-                runner.kill(KillReason(number=number, status=status, why=why))
-            case Drain():
-                runner.drain(now)
-            case Resize(slots=slots):
-                runner.resize(slots)
-            case Renice():
-                runner.renice()
-            case _:
-                assert_never(instruction)
-
-    def _send(self, batch: Send, now: float) -> None:
-        runner = self.supervisor.runners[batch.runner]
-        functions = self._table.functions
-        if functions:
-            names = {task.handler for task in batch.tasks} & functions.keys() - runner.loaded
-            if names:
-                runner.load([functions[name] for name in names])
-        try:
-            runner.send(batch.first, batch.tasks)
-        except UNSENDABLE:
-            for number, task in enumerate(batch.tasks, batch.first):
-                try:
-                    runner.send(number, [task])
-                except UNSENDABLE as error:
-                    self._outcomes.unsendable(runner.number, number, str(error), now)
+        elif instruction.runner in runners:  # it may have exited earlier in this turn
+            control_runner(runners[instruction.runner], instruction, now)
 
     def _start(self, start: Start, now: float) -> None:
         if self.commands.stop_s is not None:
@@ -286,6 +256,7 @@ class OwnerThread:
         self._check_startup(why)
 
     def _check_startup(self, why: str | None = None) -> None:
+        """Set `is_up` once every source has loaded or failed. If all have failed, `why` becomes `failure`."""
         if not self.is_up.is_set() and self.versions.is_settled:
             if not self.versions.is_any_ready:
                 self.failure = why
@@ -309,11 +280,11 @@ class OwnerThread:
     def _handle_exit(self, runner: Runner, now: float) -> None:
         """Settle the tasks of a runner that has exited. All its messages must have been dispatched."""
         numbers = self.scheduler.numbers(runner.number)
-        verdicts = runner.settle(numbers)
+        statuses = runner.settle(numbers)
         name, how = runner.name, runner.how_it_ended
-        self._outcomes.runner_ended(runner.number, verdicts, name=name, how=how, killed=runner.killed, now=now)
-        began = any(status is not Status.RETURNED for _, status in verdicts)
-        is_early = not runner.is_ready or bool(numbers and not began and runner.draining_s is None)
+        self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
+        any_started = any(status is not Status.RETURNED for _, status in statuses)
+        is_early = not runner.is_ready or bool(numbers and not any_started and runner.draining_s is None)
         why = runner.refusal or f"{name} ended ({how})"
         runner.close()
         self.scheduler.gone(runner.number, now, early=is_early, why=why)
@@ -327,45 +298,7 @@ class OwnerThread:
             self._start_failed(runner.source, runner.refusal or early)
             log.warning("runner %d failed to start: %s%s", runner.number, why, killed)
 
-    def _forward_deaths(self) -> None:
-        """Send each recorded death to a ready worker of the same source, for its `@on_failure` hooks.
-
-        Deaths are kept while their source has no ready worker.
-        """
-        runners = {each.source: each for each in self.supervisor.runners.values() if each.is_ready and each.is_alive}
-        deaths = self._outcomes.deaths
-        for _ in range(len(deaths)):
-            death = deaths.popleft()
-            if death.source in runners:
-                is_timed_out = death.status is Status.TIMED_OUT
-                runners[death.source].note_death(death.task, is_timed_out=is_timed_out, why=death.why)
-            else:
-                deaths.append(death)
-
-    def _report(self, *, is_last: bool = False) -> None:
-        rooms = {} if is_last else self.scheduler.rooms()
-        earlier, self._snapshot = self._snapshot, Snapshot() if is_last else self.scheduler.snapshot()
-        accepted, self._accepted = self._accepted, 0
-        outcomes, done = self._outcomes.take()
-        self._intake.account(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
-        progress, self.dispatch.progress = self.dispatch.progress, []
-        run_times, self._outcomes.run_times = self._outcomes.run_times, []
-        callbacks = self._callbacks
-        if run_times:
-            call_back(callbacks.run_times, run_times)
-        if done:
-            call_back(callbacks.done, done)
-        if outcomes:
-            call_back(callbacks.outcomes, outcomes)
-        if labels := self.scheduler.label_changes():
-            call_back(callbacks.labels, labels)
-        if progress:
-            call_back(callbacks.progress, progress)
-        if callbacks.capacity is not None and not is_last and self._snapshot.may_have_more_room_than(earlier):
-            try:
-                callbacks.capacity()
-            except Exception:
-                log.exception("the on_capacity callback raised an exception")
+    # Shutdown.
 
     def _close(self) -> None:
         """Kill all runners, close the intake and give every task an outcome, even after an internal error."""
@@ -388,7 +321,7 @@ class OwnerThread:
         self._inbox.extend(self._intake.close())
         while self._inbox:
             _run_logged(partial(self._accept, self._inbox.popleft(), now))
-        self._report(is_last=True)
+        self._reporter.report(is_last=True)
         if self._intake.held:
             log.error("%d tasks were left without an outcome", self._intake.held)
 

@@ -1,4 +1,4 @@
-"""The value types of the executor's API.
+"""The value types of the executor's API: tasks, their outcomes, lanes and limits. Statistics are in `stats.py`.
 
 Tasks, samples and outcomes are named tuples, because hundreds of thousands are created per second and a frozen
 dataclass costs five times as much.
@@ -10,8 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum, StrEnum
 from typing import NamedTuple
-
-from quorate.executor.histogram import Histogram
 
 
 class Resource(StrEnum):
@@ -320,161 +318,6 @@ class Label:
     p95_s: float
     cpu_s: float
     samples: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LaneStatistics:
-    """The current load of one lane.
-
-    Attributes:
-        queued: Number of queued tasks.
-        running: Number of running tasks. A batch of very short tasks in one process counts once.
-        slots: Number of tasks that can currently run concurrently.
-        room: Number of additional tasks that the lane wants. See `Executor.room`.
-        backlog_s: Estimated total run time of the queued tasks in seconds, not divided by the number of slots.
-        mean_s: Mean run time of recent tasks, in seconds.
-        median_wait_s: Median time that recent tasks spent in the queue, in seconds.
-        waits_since_s: The earliest `Task.stored_s` among the queued tasks, or 0 if there is none.
-    """
-
-    queued: int
-    running: int
-    slots: int
-    room: int = 0
-    backlog_s: float = 0.0
-    mean_s: float = 0.0
-    median_wait_s: float = 0.0
-    waits_since_s: float = 0.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HandlerStatistics:
-    """Measurements of one handler. The means give more weight to recent runs, and times are in seconds.
-
-    Attributes:
-        count: Number of runs since the executor started.
-        mean_wall_s: Mean elapsed time.
-        mean_cpu_s: Mean CPU time.
-        mean_blocked_s: Mean time spent blocked on I/O, locks or sleep.
-        mean_run_queue_s: Mean time spent waiting for a core.
-        mean_io_s: Mean time spent in `Context.io` blocks.
-        mean_memory_bytes: Mean of `Sample.memory_bytes`.
-    """
-
-    count: int
-    mean_wall_s: float
-    mean_cpu_s: float
-    mean_blocked_s: float = 0.0
-    mean_run_queue_s: float = 0.0
-    mean_io_s: float = 0.0
-    mean_memory_bytes: float = 0.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HandlerRuns:
-    """Counts and timing histograms of one handler since the executor started. Checks are not counted.
-
-    Attributes:
-        started: Number of tasks that were sent to a runner and not returned.
-        done: Number of successful runs.
-        failed: Number of runs that raised an exception, timed out or crashed.
-        runs: Histogram of run times.
-        waits: Histogram of the time from storing a task to sending it to a runner.
-    """
-
-    started: int
-    done: int
-    failed: int
-    runs: Histogram
-    waits: Histogram
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TaskPlace:
-    """The status of an unfinished task in the executor, as returned by `Executor.place`.
-
-    Attributes:
-        running_s: Seconds for which the task has been running, or `None` if it is queued.
-        pid: ID of the process that runs the task, or 0 if it is queued or runs remotely.
-        handler_running: Number of running tasks of the same handler.
-        handler_max: The handler's concurrency limit, or 0 if there is none.
-        lane: The lane that this executor currently assigns to the task.
-    """
-
-    running_s: float | None = None
-    pid: int = 0
-    handler_running: int = 0
-    handler_max: int = 0
-    lane: Lane | None = None
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunningTask:
-    """A running task, as returned by `Executor.longest`.
-
-    Attributes:
-        key: Key of the task.
-        handler: Name of the handler.
-        kind: The task kind, or an empty string.
-        lane: The task's lane.
-        running_s: Seconds for which the task has been running.
-    """
-
-    key: int
-    handler: str
-    kind: str
-    lane: Lane
-    running_s: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunnerStatistics:
-    """The status of one runner: a worker process or a remote worker.
-
-    Attributes:
-        pid: Process ID, or 0 for a remote worker.
-        form: The type of runner.
-        is_long: Whether the runner is used for long tasks.
-        slots: Number of tasks that it can run concurrently.
-        running: Number of unfinished tasks that have been sent to it.
-        state: Its lifecycle state, such as `"ready"`.
-        rss_bytes: Its resident memory in bytes, or 0 if unknown.
-        number: The number that identifies it within the executor.
-    """
-
-    pid: int
-    form: Form
-    is_long: bool
-    slots: int
-    running: int
-    state: str
-    rss_bytes: int = 0
-    number: int = 0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExecutorStatistics:
-    """A snapshot of an executor, as returned by `Executor.statistics`. Counts start when the executor starts.
-
-    Attributes:
-        lanes: The load of each lane.
-        handlers: Measurements by handler name.
-        workers: Process IDs of the worker processes.
-        done: Number of successful runs.
-        failed: Number of runs that ended as `FAILED`, `TIMED_OUT` or `UNKNOWN_HANDLER`.
-        died: Number of runs that ended as `DIED`.
-        runners: The status of each runner.
-        asked: Number of calls of checks, which the other counts exclude.
-    """
-
-    lanes: Mapping[Lane, LaneStatistics]
-    handlers: Mapping[str, HandlerStatistics]
-    workers: tuple[int, ...]
-    done: int
-    failed: int
-    died: int
-    runners: tuple[RunnerStatistics, ...] = ()
-    asked: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

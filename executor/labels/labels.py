@@ -19,7 +19,8 @@ from quorate.executor.handlers.source import Kind
 from quorate.executor.labels.cutoff import CUTOFF_FIRST_S, CUTOFFS_S, Load, next_cutoff
 from quorate.executor.labels.label_rows import HandlerKind, LabelRow, LabelRows
 from quorate.executor.labels.statistics import Statistics
-from quorate.executor.task import Form, HandlerStatistics, Label, Lane, Reason, Resource, Sample
+from quorate.executor.stats import HandlerStatistics
+from quorate.executor.task import Form, Label, Lane, Reason, Resource, Sample
 
 PEERS_MAX = 10_000  # labels received from other nodes
 REASONS_KEPT = 200

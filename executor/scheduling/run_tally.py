@@ -10,7 +10,8 @@ from collections.abc import Mapping, Sequence
 
 from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.histogram import Histogram
-from quorate.executor.task import HandlerRuns, Sample
+from quorate.executor.stats import HandlerRuns
+from quorate.executor.task import Sample
 
 
 class _HandlerCounts:

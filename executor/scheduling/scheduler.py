@@ -27,18 +27,8 @@ from quorate.executor.scheduling.overrun_watch import OverrunWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
 from quorate.executor.scheduling.views import lane_statistics, rooms, runner_statistics
-from quorate.executor.task import (
-    Form,
-    Label,
-    Lane,
-    LaneStatistics,
-    Limits,
-    Reason,
-    RunnerStatistics,
-    Sample,
-    Status,
-    Task,
-)
+from quorate.executor.stats import LaneStatistics, RunnerStatistics
+from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Status, Task
 
 REFRESH_S = 0.25  # frequent enough, because aging takes at least a second per level
 SIZING_S = 0.5

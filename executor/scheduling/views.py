@@ -8,7 +8,8 @@ from quorate.executor.capacity import demand
 from quorate.executor.labels.labels import Labels
 from quorate.executor.pools.pool import Pools
 from quorate.executor.scheduling.backlog import Backlog
-from quorate.executor.task import Form, Lane, LaneStatistics, RunnerStatistics
+from quorate.executor.stats import LaneStatistics, RunnerStatistics
+from quorate.executor.task import Form, Lane
 
 _LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
 _ZEROS = dict.fromkeys(Lane, 0)

@@ -18,7 +18,7 @@ from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 from quorate.cluster.values.views import RunView, WhyView
 from quorate.executor import LaneStatistics, TaskPlace
-from quorate.executor.task import RunningTask
+from quorate.executor.stats import RunningTask
 
 GUARANTEES = "docs/use/guarantees.md"
 

@@ -21,7 +21,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/text/text_files.py",
         "executor/waiting.py",
     ),
-    ("executor/encoding/time_zones.py", "executor/typed_values/"),
+    ("executor/stats.py", "executor/encoding/time_zones.py", "executor/typed_values/"),
     # Arguments as bytes, retries, checks of effects, decisions with their reasons.
     (
         "executor/system/gauges.py",

@@ -10,7 +10,7 @@ from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, 
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
 from quorate.executor import Lane, LaneStatistics, TaskPlace
-from quorate.executor.task import RunningTask
+from quorate.executor.stats import RunningTask
 
 pytestmark = pytest.mark.unit
 

@@ -1,0 +1,71 @@
+"""The requests that the executor's main loop sends to its runners: task batches, control and failure reports (shell).
+
+The scheduler decides what to send (`pools/instructions.py`), and these functions make the calls on the `Runner`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from typing import assert_never
+
+from quorate.executor.engine.handler_table import HandlerTable
+from quorate.executor.engine.outcome_tracker import Death, OutcomeTracker
+from quorate.executor.pools.instructions import Drain, Kill, Recall, Renice, Resize, Send
+from quorate.executor.runners.runner import Runner
+from quorate.executor.runners.verdicts import KillReason
+from quorate.executor.task import Status
+
+UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
+
+
+def send_batch(runner: Runner, batch: Send, table: HandlerTable, outcomes: OutcomeTracker, now: float) -> None:
+    """Send a batch, after any submitted functions that the runner has not loaded yet.
+
+    If the batch cannot be serialized, its tasks are sent one by one, so that only the invalid ones fail.
+    """
+    functions = table.functions
+    if functions:
+        names = {task.handler for task in batch.tasks} & functions.keys() - runner.loaded
+        if names:
+            runner.load([functions[name] for name in names])
+    try:
+        runner.send(batch.first, batch.tasks)
+    except UNSENDABLE:
+        for number, task in enumerate(batch.tasks, batch.first):
+            try:
+                runner.send(number, [task])
+            except UNSENDABLE as error:
+                outcomes.unsendable(runner.number, number, str(error), now)
+
+
+def control_runner(runner: Runner, instruction: Recall | Kill | Drain | Resize | Renice, now: float) -> None:
+    """Carry out a scheduler instruction on a runner."""
+    match instruction:
+        case Recall(numbers=numbers):
+            runner.recall(numbers)
+        case Kill(number=number, status=status, why=why):
+            runner.kill(KillReason(number=number, status=status, why=why))
+        case Drain():
+            runner.drain(now)
+        case Resize(slots=slots):
+            runner.resize(slots)
+        case Renice():
+            runner.renice()
+        case _:
+            assert_never(instruction)
+
+
+def forward_deaths(deaths: deque[Death], runners: Iterable[Runner]) -> None:
+    """Report each run whose process died to a ready worker of the same source, for its `@on_failure` hooks.
+
+    An entry stays in `deaths` while its source has no ready worker.
+    """
+    ready = {each.source: each for each in runners if each.is_ready and each.is_alive}
+    for _ in range(len(deaths)):
+        death = deaths.popleft()
+        if death.source in ready:
+            is_timed_out = death.status is Status.TIMED_OUT
+            ready[death.source].note_death(death.task, is_timed_out=is_timed_out, why=death.why)
+        else:
+            deaths.append(death)
