@@ -1,0 +1,1 @@
+"""Benchmarks of Quorate. Each top-level module is one benchmark; see README.md."""

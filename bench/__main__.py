@@ -3,7 +3,7 @@
 Usage: `python -m bench [--full] [--only NAME ...] [--output DIR]`
 
 Each benchmark runs in its own process, so that a failure or hang does not affect the others, and with `--quick` unless
-`--full` is given. Their reports are written to `results.jsonl` and drawn by `charts.py`.
+`--full` is given. Their reports are written to `results.jsonl` and drawn by `plots/charts.py`.
 """
 
 from __future__ import annotations
@@ -39,36 +39,36 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "recovery": 300,
     "runners": 300,
 }
-FULL_TIMES = 6
+FULL_TIMEOUT_FACTOR = 6
 
 
 def run(name: str, *, is_full: bool) -> dict[str, Any]:
     """Run one benchmark and return its report. Raises `RuntimeError` if it fails or times out."""
     command = [sys.executable, "-m", f"bench.{name}", "--json", *([] if is_full else ["--quick"])]
-    within_s = BENCHES[name] * (FULL_TIMES if is_full else 1)
+    timeout_s = BENCHES[name] * (FULL_TIMEOUT_FACTOR if is_full else 1)
     try:
-        ended = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=within_s, check=False)
+        process = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
-        raise RuntimeError(f"bench.{name} was ended: it ran for more than {within_s} s") from None
-    *lines, last = ended.stdout.strip().splitlines() or [""]
+        raise RuntimeError(f"bench.{name} was ended: it ran for more than {timeout_s} s") from None
+    *lines, last = process.stdout.strip().splitlines() or [""]
     print("\n".join(lines), flush=True)
-    if ended.returncode or not last.startswith("{"):
-        raise RuntimeError(f"bench.{name} ended with code {ended.returncode}: {last}")
+    if process.returncode or not last.startswith("{"):
+        raise RuntimeError(f"bench.{name} ended with code {process.returncode}: {last}")
     report: dict[str, Any] = json.loads(last)
     return report
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--full", action="store_true", help="more and longer runs of each: hours")
-    parser.add_argument("--only", nargs="+", choices=BENCHES, default=list(BENCHES), help="these")
+    parser.add_argument("--full", action="store_true", help="do more and longer runs, which takes hours")
+    parser.add_argument("--only", nargs="+", choices=BENCHES, default=list(BENCHES), help="run only these benchmarks")
     parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where results and charts go")
     options = parser.parse_args()
     options.output.mkdir(parents=True, exist_ok=True)
-    reports, failures, began = [], [], time.monotonic()
+    reports, failures, started = [], [], time.monotonic()
     with (options.output / "results.jsonl").open("w", encoding="utf-8") as results:
         for name in options.only:
-            bench_began = time.monotonic()
+            bench_started = time.monotonic()
             print(f"\n== {name}", flush=True)
             try:
                 reports.append(run(name, is_full=options.full))
@@ -78,9 +78,9 @@ def main() -> int:
             else:
                 results.write(json.dumps(reports[-1]) + "\n")
                 results.flush()
-            print(f"   {time.monotonic() - bench_began:.0f} s", flush=True)
+            print(f"   {time.monotonic() - bench_started:.0f} s", flush=True)
     print(f"\n{draw(reports, options.output)}")
-    print(f"{len(reports)} benches in {(time.monotonic() - began) / 60:.0f} minutes; {results.name}")
+    print(f"{len(reports)} benches in {(time.monotonic() - started) / 60:.0f} minutes; {results.name}")
     for failure in failures:
         print(failure)
     return 1 if failures else 0

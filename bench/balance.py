@@ -23,7 +23,7 @@ from typing import Any
 
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
 from bench.latency import Values, first_starts, started_waits
@@ -74,8 +74,10 @@ def celery(directory: Path, workers: Sequence[int]) -> Iterator[Submit]:
     with ExitStack() as stack:
         environ = os.environ | {"BENCH_BROKER": stack.enter_context(Redis(directory)), "PYTHONPATH": str(ROOT)}
         for number, count in enumerate(workers):
-            words = f"-A {CELERY} worker -c {count} -n node{number} -l WARNING".split()
-            stack.enter_context(running_worker([str(programs / "celery"), *words], environ, directory / "worker.log"))
+            arguments = f"-A {CELERY} worker -c {count} -n node{number} -l WARNING".split()
+            stack.enter_context(
+                running_worker([str(programs / "celery"), *arguments], environ, directory / "worker.log")
+            )
         submitter = stack.enter_context(
             subprocess.Popen([programs / "python", "-m", CELERY], stdin=subprocess.PIPE, text=True, env=environ)
         )
@@ -140,8 +142,8 @@ def measure_waits(system: System, directory: Path, plan: Plan, values: Values) -
     values["longest_wait_ms"].append(waits_s[-1] * 1000)
 
 
-def figures_of(values: Values, why: str, *, has_targets: bool) -> dict[str, Any]:
-    """Return the figures of one system. `why` explains those that were not measured."""
+def figures_of(values: Values, skip_reason: str, *, has_targets: bool) -> dict[str, Any]:
+    """Return the figures of one system. `skip_reason` explains those that were not measured."""
     rows = {
         "total_s": ("s", None),
         "total_to_shared_queue": ("", 1.1),
@@ -149,7 +151,7 @@ def figures_of(values: Values, why: str, *, has_targets: bool) -> dict[str, Any]
         "longest_wait_ms": ("ms", 50.0),
     }
     return {
-        name: figure(values[name], unit, target if has_targets else None, at_most=True, why=why)
+        name: figure(values[name], unit, target if has_targets else None, at_most=True, skip_reason=skip_reason)
         for name, (unit, target) in rows.items()
     }
 
@@ -160,19 +162,25 @@ def main() -> None:
     parser.add_argument("--no-peers", action="store_true", help="do not measure Celery")
     options = parser.parse_args()
     plan = replace(QUICK if options.quick else FULL, nodes=options.nodes)
-    own, peer, no_peer = Values(list), Values(list), "--no-peers was given" if options.no_peers else ""
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for run in range(0 if why else plan.runs):
+    quorate_values, celery_values, celery_skip_reason = (
+        Values(list),
+        Values(list),
+        "--no-peers was given" if options.no_peers else "",
+    )
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for run in range(0 if skip_reason else plan.runs):
             for measure in (measure_batch, measure_waits):
                 where = directory / f"{measure.__name__}-{run}"
-                measure(partial(quorate, kafka), where / "quorate", plan, own)
+                measure(partial(quorate, kafka), where / "quorate", plan, quorate_values)
                 try:
-                    if not no_peer:
-                        measure(celery, where / "celery", plan, peer)
+                    if not celery_skip_reason:
+                        measure(celery, where / "celery", plan, celery_values)
                 except PeerMissing as error:
-                    no_peer = str(error)
-    peers = {"celery": figures_of(peer, why or no_peer, has_targets=False)}
-    tell("balance", plan.runs, figures_of(own, why, has_targets=True), peers, as_json=options.json)
+                    celery_skip_reason = str(error)
+    peers = {"celery": figures_of(celery_values, skip_reason or celery_skip_reason, has_targets=False)}
+    print_report(
+        "balance", plan.runs, figures_of(quorate_values, skip_reason, has_targets=True), peers, as_json=options.json
+    )
 
 
 if __name__ == "__main__":

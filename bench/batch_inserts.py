@@ -18,7 +18,7 @@ import psycopg
 
 from bench.handlers.batch_insert_handlers import DSN_VARIABLE, TABLE
 from bench.harness.backlog import disk_and_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.running_cluster import running_cluster
 from quorate.cluster.local.free_ports import free_ports
 from tests.integration.checks.postgres_server import PostgresMissing, PostgresServer, binaries
@@ -80,17 +80,17 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=100_000, help="rows to insert in each measurement")
     options = parser.parse_args()
     runs, values = 1 if options.quick else 3, Values(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         try:
             binaries()
         except PostgresMissing as error:
-            why = str(error)
-        if not why:
+            skip_reason = str(error)
+        if not skip_reason:
             with postgres(directory.parent) as dsn:
                 for _ in range(runs):
                     measure(options.rows, directory, kafka, dsn, values)
-    figures = {name: figure(values[name], unit, why=why) for name, unit in UNITS.items()}
-    tell("batch_inserts", runs, figures, as_json=options.json)
+    figures = {name: figure(values[name], unit, skip_reason=skip_reason) for name, unit in UNITS.items()}
+    print_report("batch_inserts", runs, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

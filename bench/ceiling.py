@@ -28,7 +28,7 @@ from confluent_kafka import Consumer
 from pyroaring import BitMap64
 
 from bench.harness.backlog import HANDLER, bench_broker, fill, fresh_prefix, make_topics, task_record
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from quorate.cluster.kafka.consuming.consumers import PROPERTIES
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
@@ -37,10 +37,13 @@ from quorate.executor import decode_arguments
 
 FETCH_RECORDS = 500
 BATCH_TASKS = 128
-AHEAD_BATCHES = 2  # per worker: one running, and one waiting in its socket
+BATCHES_IN_FLIGHT_MAX = 2  # per worker: one running, and one waiting in its socket
 COMMIT_EVERY_S = 0.2
 GIVE_UP_S = 60.0
-READING = {"queued.max.messages.kbytes": 16_384, "fetch.queue.backoff.ms": PROPERTIES["fetch.queue.backoff.ms"]}
+PREFETCH_SETTINGS = {
+    "queued.max.messages.kbytes": 16_384,
+    "fetch.queue.backoff.ms": PROPERTIES["fetch.queue.backoff.ms"],
+}
 QUEUE = QueueId(HANDLER)
 FIELDS_AT = len(header_of(QUEUE)) + 3  # after the header, and the envelope's magic bytes and version
 LENGTH = struct.Struct(">I")
@@ -66,18 +69,18 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
             "enable.auto.offset.store": False,
-            **READING,
+            **PREFETCH_SETTINGS,
         }
     )
     executed = BitMap64()
     waiting: deque[tuple[bytes, bytes]] = deque()
-    sent = dict.fromkeys(sockets, 0)
-    readers = {one: bytearray() for one in sockets}
+    batches_in_flight = dict.fromkeys(sockets, 0)
+    buffers = {connection: bytearray() for connection in sockets}
     in_flight: set[int] = set()
-    started = commit_at = last_came = 0.0
+    started = commit_at = last_progress = 0.0
     with selectors.DefaultSelector() as selector:
-        for one in sockets:
-            selector.register(one, selectors.EVENT_READ, one)
+        for connection in sockets:
+            selector.register(connection, selectors.EVENT_READ, connection)
         consumer.subscribe([topic])
         try:
             while len(executed) < count:
@@ -92,23 +95,23 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
                             waiting.append((key, value))
                             consumer.store_offsets(message=message)
                     if messages:
-                        last_came = time.perf_counter()
-                        started = started or last_came
-                for one in sockets:
-                    while waiting and sent[one] < AHEAD_BATCHES:
+                        last_progress = time.perf_counter()
+                        started = started or last_progress
+                for connection in sockets:
+                    while waiting and batches_in_flight[connection] < BATCHES_IN_FLIGHT_MAX:
                         batch = [waiting.popleft() for _ in range(min(BATCH_TASKS, len(waiting)))]
-                        _send(one, batch)
-                        sent[one] += 1
+                        _send(connection, batch)
+                        batches_in_flight[connection] += 1
                 for ready, _ in selector.select(0.0 if len(waiting) < FETCH_RECORDS else 0.005):
-                    one = ready.data
-                    readers[one] += one.recv(1 << 20)
-                    for numbers in _frames(readers[one]):
-                        sent[one] -= 1
+                    connection = ready.data
+                    buffers[connection] += connection.recv(1 << 20)
+                    for numbers in _frames(buffers[connection]):
+                        batches_in_flight[connection] -= 1
                         executed.update(numbers)
                         in_flight.difference_update(numbers)
-                        last_came = time.perf_counter()
+                        last_progress = time.perf_counter()
                 now = time.perf_counter()
-                if started and now - last_came > GIVE_UP_S:
+                if started and now - last_progress > GIVE_UP_S:
                     raise RuntimeError(f"nothing came for {GIVE_UP_S:g} s; {len(executed)} of {count} had run")
                 if started and now > commit_at:
                     commit_at = now + COMMIT_EVERY_S
@@ -118,9 +121,9 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
             consumer.close()
 
 
-def _send(one: socket.socket, batch: list[tuple[bytes, bytes]]) -> None:
+def _send(connection: socket.socket, batch: list[tuple[bytes, bytes]]) -> None:
     data = bytes(msgpack.packb(batch))
-    one.sendall(LENGTH.pack(len(data)) + data)
+    connection.sendall(LENGTH.pack(len(data)) + data)
 
 
 def _frames(data: bytearray) -> Iterator[Any]:
@@ -139,31 +142,31 @@ def _workers(count: int) -> Iterator[list[socket.socket]]:
     pids: list[int] = []
     sockets: list[socket.socket] = []
     for _ in range(count):
-        ours, theirs = socket.socketpair()
+        parent_end, child_end = socket.socketpair()
         pid = os.fork()
         if pid == 0:
-            for one in (*sockets, ours):
-                one.close()
+            for connection in (*sockets, parent_end):
+                connection.close()
             try:
-                _work(theirs)
+                _work(child_end)
             finally:
                 os._exit(0)
-        theirs.close()
+        child_end.close()
         pids.append(pid)
-        sockets.append(ours)
+        sockets.append(parent_end)
     try:
         yield sockets
     finally:
-        for one in sockets:
-            one.close()
+        for connection in sockets:
+            connection.close()
         for pid in pids:
             os.waitpid(pid, 0)
 
 
-def _work(one: socket.socket) -> None:
+def _work(connection: socket.socket) -> None:
     handlers = {HANDLER: lambda: None}
     data = bytearray()
-    while received := one.recv(1 << 20):
+    while received := connection.recv(1 << 20):
         data += received
         for batch in _frames(data):
             ended = []
@@ -173,9 +176,9 @@ def _work(one: socket.socket) -> None:
                 args, kwargs = decode_arguments(arguments)
                 handlers[handler](*args, **kwargs)
                 ended.append(int.from_bytes(key, "big"))
-                time.perf_counter() - started
+                time.perf_counter() - started  # discarded; a real worker also pays for timing each task
             reply = bytes(msgpack.packb(ended))
-            one.sendall(LENGTH.pack(len(reply)) + reply)
+            connection.sendall(LENGTH.pack(len(reply)) + reply)
 
 
 def main() -> None:
@@ -183,7 +186,7 @@ def main() -> None:
     runs, count = (RUNS_QUICK, TASKS_QUICK) if options.quick else (RUNS, TASKS)
     with bench_broker(options.directory) as kafka:
         rates = [ceiling_tasks_per_s(kafka, count) for _ in range(runs)]
-    tell("ceiling", runs, {"ceiling_tuned_tasks_per_s": figure(rates, "1/s")}, as_json=options.json)
+    print_report("ceiling", runs, {"ceiling_tuned_tasks_per_s": figure(rates, "1/s")}, as_json=options.json)
 
 
 if __name__ == "__main__":

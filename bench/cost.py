@@ -22,9 +22,9 @@ from pathlib import Path
 import psutil
 
 from bench.harness.backlog import HANDLER, disk_and_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS, with_children
 
 RATES = (200, 1_000)
@@ -32,7 +32,7 @@ THREADS = 16
 WARM_TASKS = 600
 MARKED_WITHIN_S = 1.0  # time for the last task to be run, marked and committed
 NAMES_WITHIN_S = 10.0
-SHOWN_US = 5.0
+SHOWN_MIN_US = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,23 +49,23 @@ Thread = tuple[int, int]  # process ID and thread ID
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Spent:
+class ResourceUsage:
     """The cumulative resource use of a set of processes."""
 
     cpu_ns: Mapping[Thread, int]
-    turns: Mapping[Thread, int]  # how often each thread was scheduled
+    timeslices: Mapping[Thread, int]  # how often each thread was scheduled
     written_bytes: int
 
     @classmethod
-    def now(cls, processes: Sequence[psutil.Process]) -> Spent:
+    def now(cls, processes: Sequence[psutil.Process]) -> ResourceUsage:
         times: dict[Thread, int] = {}
-        turns: dict[Thread, int] = {}
+        timeslices: dict[Thread, int] = {}
         for process in processes:
             for folder in Path(f"/proc/{process.pid}/task").iterdir():
                 thread = process.pid, int(folder.name)
-                times[thread], _, turns[thread] = map(int, (folder / "schedstat").read_text().split())
+                times[thread], _, timeslices[thread] = map(int, (folder / "schedstat").read_text().split())
         written = sum(process.io_counters().write_bytes for process in processes)
-        return cls(cpu_ns=times, turns=turns, written_bytes=written)
+        return cls(cpu_ns=times, timeslices=timeslices, written_bytes=written)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,40 +75,44 @@ class Cost:
     cpu_us: float
     written_bytes: float
     by_thread_us: Mapping[Thread, float]
-    turns_by_thread: Mapping[Thread, float]
+    timeslices_by_thread: Mapping[Thread, float]
 
 
 def cost_of_task(
-    running: Running, rate: int, seconds: float, *, handler: str = HANDLER, arguments: Sequence[object] = ()
+    running: RunningCluster, rate: int, seconds: float, *, handler: str = HANDLER, arguments: Sequence[object] = ()
 ) -> Cost:
+    """Measure the cluster while idle and then under `rate` submits per second, and return the difference per task."""
     processes = with_children([int(node["pid"]) for node in running.nodes])
     span_s = seconds + MARKED_WITHIN_S
-    before = Spent.now(processes)
+    before = ResourceUsage.now(processes)
     time.sleep(span_s)
-    idle = Spent.now(processes)
+    idle = ResourceUsage.now(processes)
     began = time.monotonic()
     client = running.client
     sent = open_loop(lambda _due: client.submit(handler, *arguments), per_s=rate, seconds=seconds, threads=THREADS)
     if sent.failed:
         raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
     time.sleep(MARKED_WITHIN_S)
-    longer = (time.monotonic() - began) / span_s
-    after = Spent.now(processes)
+    idle_scale = (time.monotonic() - began) / span_s
+    after = ResourceUsage.now(processes)
 
-    def of_task(field: str) -> dict[Thread, float]:
-        first, second, third = (getattr(each, field) for each in (before, idle, after))
-        return {
-            thread: (now - second.get(thread, 0) - (second.get(thread, 0) - first.get(thread, 0)) * longer) / sent.count
-            for thread, now in third.items()
-        }
+    def per_task(field: str) -> dict[Thread, float]:
+        """Return each thread's increase in a counter under load, minus its idle increase, per task."""
+        at_start, after_idle, after_load = (getattr(each, field) for each in (before, idle, after))
+        costs = {}
+        for thread, total in after_load.items():
+            idle_use = after_idle.get(thread, 0) - at_start.get(thread, 0)
+            loaded_use = total - after_idle.get(thread, 0)
+            costs[thread] = (loaded_use - idle_use * idle_scale) / sent.count
+        return costs
 
-    cpu_us = {thread: ns / 1e3 for thread, ns in of_task("cpu_ns").items()}
-    written = after.written_bytes - idle.written_bytes - (idle.written_bytes - before.written_bytes) * longer
+    cpu_us = {thread: ns / 1e3 for thread, ns in per_task("cpu_ns").items()}
+    written = after.written_bytes - idle.written_bytes - (idle.written_bytes - before.written_bytes) * idle_scale
     return Cost(
         cpu_us=sum(cpu_us.values()),
         written_bytes=written / sent.count,
         by_thread_us=cpu_us,
-        turns_by_thread=of_task("turns"),
+        timeslices_by_thread=per_task("timeslices"),
     )
 
 
@@ -118,38 +122,38 @@ def thread_names(pid: int) -> dict[Thread, str]:
         (pid, int(folder.name)): (folder / "comm").read_text().strip() for folder in Path(f"/proc/{pid}/task").iterdir()
     }
     spy = Path(sysconfig.get_path("scripts")) / "py-spy"
-    told = subprocess.run(
+    dump = subprocess.run(
         [spy, "dump", "--json", "--pid", str(pid)], capture_output=True, text=True, timeout=NAMES_WITHIN_S, check=False
     )
-    if told.returncode == 0:
-        names |= {(pid, one["os_thread_id"]): one["thread_name"] for one in json.loads(told.stdout)}
+    if dump.returncode == 0:
+        names |= {(pid, entry["os_thread_id"]): entry["thread_name"] for entry in json.loads(dump.stdout)}
     return names
 
 
-def show_threads(running: Running, cost: Cost) -> None:
+def show_threads(running: RunningCluster, cost: Cost) -> None:
     nodes = [int(node["pid"]) for node in running.nodes]
     names = {thread: name for pid in nodes for thread, name in thread_names(pid).items()}
     used_us: defaultdict[str, float] = defaultdict(float)
-    turns: defaultdict[str, float] = defaultdict(float)
-    for thread, of_thread_us in cost.by_thread_us.items():
+    timeslices: defaultdict[str, float] = defaultdict(float)
+    for thread, thread_us in cost.by_thread_us.items():
         name = names.get(thread, "workers").split("_")[0]
-        used_us[name] += of_thread_us
-        turns[name] += cost.turns_by_thread[thread]
+        used_us[name] += thread_us
+        timeslices[name] += cost.timeslices_by_thread[thread]
     for name in sorted(used_us, key=used_us.__getitem__, reverse=True):
-        if used_us[name] >= SHOWN_US:
-            print(f"    {name:28} {used_us[name]:6.0f} us {turns[name]:6.1f} turns")
+        if used_us[name] >= SHOWN_MIN_US:
+            print(f"    {name:28} {used_us[name]:6.0f} us {timeslices[name]:6.1f} turns")
 
 
 def main() -> None:
     parser = bench_options(__doc__)
-    parser.add_argument("--threads", action="store_true", help="shows the threads of the nodes")
+    parser.add_argument("--threads", action="store_true", help="break the CPU time down by thread")
     options = parser.parse_args()
     size = QUICK if options.quick else FULL
     values: defaultdict[str, list[float]] = defaultdict(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for number in range(0 if why else size.rounds):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for number in range(0 if skip_reason else size.rounds):
             for nodes in size.nodes:
-                ending = "" if nodes == 1 else f"_{nodes}_nodes"
+                suffix = "" if nodes == 1 else f"_{nodes}_nodes"
                 with running_cluster(directory / f"{nodes}-{number}", HANDLERS, kafka, nodes=nodes) as running:
                     open_loop(
                         lambda _due, to=running.client: to.submit(HANDLER),
@@ -159,17 +163,19 @@ def main() -> None:
                     )
                     for rate in RATES:
                         cost = cost_of_task(running, rate, size.seconds)
-                        values[f"cpu_us_{rate}{ending}"].append(cost.cpu_us)
-                        values[f"written_bytes_{rate}{ending}"].append(cost.written_bytes)
+                        values[f"cpu_us_{rate}{suffix}"].append(cost.cpu_us)
+                        values[f"written_bytes_{rate}{suffix}"].append(cost.written_bytes)
                         if options.threads:
                             print(f"{nodes} nodes, {rate}/s: {cost.cpu_us:.0f} us, {cost.written_bytes:.0f} B")
                             show_threads(running, cost)
         shutil.rmtree(directory, ignore_errors=True)
     figures = {
-        name: figure(of, "us" if name.startswith("cpu") else "B", 300 if name.startswith("cpu") else None, at_most=True)
-        for name, of in values.items()
+        name: figure(
+            samples, "us" if name.startswith("cpu") else "B", 300 if name.startswith("cpu") else None, at_most=True
+        )
+        for name, samples in values.items()
     }
-    tell("cost", size.rounds, figures, as_json=options.json)
+    print_report("cost", size.rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

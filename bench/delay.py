@@ -20,9 +20,9 @@ import psutil
 
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
-from bench.harness.moments import read_moments
-from bench.harness.running_cluster import FLOOD_HANDLERS, Running, running_cluster
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.moments import read_events
+from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.values.task import Submitted, TaskState
@@ -31,11 +31,11 @@ from quorate.cluster.values.timing import WhenDue
 DUE_PER_S = 2_000
 AHEAD_S = 17.0  # longer than the shortest delay tier
 WARM_UP_TASKS = 2_000
-FAR_S = 3_600.0
-FAR_BATCH = 20_000
+LONG_DELAY_S = 3_600.0
+TASKS_PER_CALL = 20_000
 STARTED_WITHIN_S = 60.0
 SETTLED_S = 3.0  # time for the temporary memory of a burst of submits to be freed
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 Values = defaultdict[str, list[float]]
 
@@ -44,23 +44,23 @@ Values = defaultdict[str, list[float]]
 class Plan:
     runs: int
     seconds: float  # period in which tasks become due
-    far_tasks: int
+    waiting_tasks: int
 
 
-FULL = Plan(runs=3, seconds=20.0, far_tasks=1_000_000)
-QUICK = Plan(runs=1, seconds=3.0, far_tasks=1_000_000)
+FULL = Plan(runs=3, seconds=20.0, waiting_tasks=1_000_000)
+QUICK = Plan(runs=1, seconds=3.0, waiting_tasks=1_000_000)
 
 
 def measure(plan: Plan, directory: Path, kafka: str, values: Values) -> None:
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
         lateness(running.client, directory / "warm", WARM_UP_TASKS, WhenDue.RUN, ahead_s=5.0)
-        for when_due, ending in ((WhenDue.RUN, ""), (WhenDue.REQUEUE, "_requeue")):
+        for when_due, suffix in ((WhenDue.RUN, ""), (WhenDue.REQUEUE, "_requeue")):
             count = int(plan.seconds * DUE_PER_S)
             late = lateness(running.client, directory / when_due, count, when_due, ahead_s=AHEAD_S)
-            values[f"lateness_p50_ms{ending}"].append(percentile(late, 50))
-            values[f"lateness_p99_ms{ending}"].append(percentile(late, 99))
-            values[f"early{ending}"].append(sum(one < 0 for one in late))
-        measure_far(plan.far_tasks, running, directory, values)
+            values[f"lateness_p50_ms{suffix}"].append(percentile(late, 50))
+            values[f"lateness_p99_ms{suffix}"].append(percentile(late, 99))
+            values[f"early{suffix}"].append(sum(one < 0 for one in late))
+        measure_waiting_tasks(plan.waiting_tasks, running, directory, values)
 
 
 def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead_s: float) -> list[float]:
@@ -73,24 +73,24 @@ def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead
         raise RuntimeError(f"{count} tasks could not be submitted within {ahead_s:g} s")
     time.sleep(max(0.0, dues_ms[-1] / 1000 - time.time()))
     deadline = time.monotonic() + STARTED_WITHIN_S
-    while len(moments := read_moments(file)) < count:
+    while len(records := read_events(file)) < count:
         if time.monotonic() > deadline:
             raise RuntimeError(
-                f"{len(moments)} of {count} tasks had begun {STARTED_WITHIN_S:g} s after the last was due"
+                f"{len(records)} of {count} tasks had begun {STARTED_WITHIN_S:g} s after the last was due"
             )
-        time.sleep(LOOK_EVERY_S)
-    return sorted(moment.wait_s * 1000 for moment in moments)
+        time.sleep(POLL_INTERVAL_S)
+    return sorted(record.wait_s * 1000 for record in records)
 
 
-def measure_far(count: int, running: Running, directory: Path, values: Values) -> None:
+def measure_waiting_tasks(count: int, running: RunningCluster, directory: Path, values: Values) -> None:
     """Measure the memory, restart time and status queries of a node with `count` tasks delayed by an hour."""
-    task = new_task("note_due", (0, str(directory / "far")), delay_s=FAR_S)
-    first = running.client.submit_tasks([task] * FAR_BATCH)  # puts the memory for submitting into the baseline
+    task = new_task("note_due", (0, str(directory / "far")), delay_s=LONG_DELAY_S)
+    first = running.client.submit_tasks([task] * TASKS_PER_CALL)  # puts the memory for submitting into the baseline
     require_stored(first)
     before = settled_rss_bytes(running)
     began = time.monotonic()
-    for _ in range(count // FAR_BATCH):
-        require_stored(running.client.submit_tasks([task] * FAR_BATCH))
+    for _ in range(count // TASKS_PER_CALL):
+        require_stored(running.client.submit_tasks([task] * TASKS_PER_CALL))
     values["submitted_per_s"].append(count / (time.monotonic() - began))
     values["rss_growth_bytes_1e6"].append(settled_rss_bytes(running) - before)
     running.cluster.kill("node1")
@@ -107,7 +107,7 @@ def measure_far(count: int, running: Running, directory: Path, values: Values) -
         values[name].append(time.monotonic() - began)
 
 
-def settled_rss_bytes(running: Running) -> int:
+def settled_rss_bytes(running: RunningCluster) -> int:
     time.sleep(SETTLED_S)
     return int(psutil.Process(running.client.nodes()[0].pid).memory_info().rss)
 
@@ -118,8 +118,8 @@ def require_stored(answers: Sequence[Submitted]) -> None:
             raise RuntimeError(f"a submit failed: {answer.error}")
 
 
-def figures_of(values: Values, why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
+def figures_of(values: Values, skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
     rows: tuple[tuple[str, str, float | None], ...] = (
         ("lateness_p50_ms", "ms", 2.0),
         ("lateness_p99_ms", "ms", 5.0),
@@ -135,16 +135,18 @@ def figures_of(values: Values, why: str) -> dict[str, Any]:
         ("status_again_s_1e6", "s", None),
         ("submitted_per_s", "1/s", None),
     )
-    return {name: figure(values[name], unit, target, at_most=True, why=why) for name, unit, target in rows}
+    return {
+        name: figure(values[name], unit, target, at_most=True, skip_reason=skip_reason) for name, unit, target in rows
+    }
 
 
 def main() -> None:
     options = bench_options(__doc__).parse_args()
     plan, values = QUICK if options.quick else FULL, Values(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for run in range(0 if why else plan.runs):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for run in range(0 if skip_reason else plan.runs):
             measure(plan, directory / f"own-{run}", kafka, values)
-    tell("delay", plan.runs, figures_of(values, why), as_json=options.json)
+    print_report("delay", plan.runs, figures_of(values, skip_reason), as_json=options.json)
 
 
 if __name__ == "__main__":

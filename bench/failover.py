@@ -16,21 +16,21 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import NodeGroup, disk_directory
 from bench.workloads import failover_tasks
 from bench.workloads.failover_tasks import Failover
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 
-OWN = "bench.harness.ledger_node"
+QUORATE_NODE = "bench.harness.ledger_node"
 SNAPSHOT_EVERY_S = 60.0  # the default
 SETTLE_S = 0.5  # time spent probing before the kill, so that the ledger is busy
 ANSWER_WITHIN_S = 20.0
-LOOK_EVERY_S = 0.05
+POLL_INTERVAL_S = 0.05
 TASKS_PER_S = 5_000
 
 
-def kill_own_leader(group: NodeGroup) -> float:
+def kill_leader(group: NodeGroup) -> float:
     """Kill and restart the leader, and return for how many seconds no claim was answered."""
     leader = group.leader()
     others = [node for address, node in group.nodes.items() if address != leader]
@@ -42,7 +42,7 @@ def kill_own_leader(group: NodeGroup) -> float:
     while answered_at is None:
         if time.monotonic() > killed_at + ANSWER_WITHIN_S:
             raise RuntimeError(f"no claim was answered for {ANSWER_WITHIN_S:g} s after the leader was killed")
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
         moments = [node.ask("probed", since=killed_at)["answered_at"] for node in others]
         answered_at = min((moment for moment in moments if moment is not None), default=None)
     for node in others:
@@ -51,25 +51,27 @@ def kill_own_leader(group: NodeGroup) -> float:
     return float(answered_at - killed_at)
 
 
-def own_silences(kills: int, directory: Path) -> list[float]:
-    with NodeGroup(OWN, directory, str(SNAPSHOT_EVERY_S)) as group:
-        return [kill_own_leader(group) for _ in range(kills)]
+def ledger_downtimes(kills: int, directory: Path) -> list[float]:
+    with NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_EVERY_S)) as group:
+        return [kill_leader(group) for _ in range(kills)]
 
 
-def task_figures(failovers: Sequence[Failover], why: str) -> dict[str, Any]:
-    """Return the figures of the cluster failovers. `why` explains those that were not measured."""
+def task_figures(failovers: Sequence[Failover], skip_reason: str) -> dict[str, Any]:
+    """Return the figures of the cluster failovers. `skip_reason` explains those that were not measured."""
 
     def seconds(name: str, target: float | None = None) -> dict[str, Any]:
-        return figure([getattr(one, name) for one in failovers], "s", target, at_most=True, why=why)
+        return figure(
+            [getattr(failover, name) for failover in failovers], "s", target, at_most=True, skip_reason=skip_reason
+        )
 
     return {
         "submits_answered_again_s": seconds("submits_answered_again_s", 0.3),
         "executions_resumed_s": seconds("executions_resumed_s", 0.5),
         "executions_pause_s": seconds("executions_pause_s"),
-        "submitted_per_s": figure([one.tasks_per_s for one in failovers], "1/s", why=why),
-        "lost": figure([one.lost for one in failovers], "", 0, at_most=True, why=why),
-        "doubled_exactly_once": figure([], "", 0, at_most=True, why="`python -m bench.recovery` counts them"),
-        "run_twice_at_least_once": figure([one.run_twice for one in failovers], "", why=why),
+        "submitted_per_s": figure([failover.tasks_per_s for failover in failovers], "1/s", skip_reason=skip_reason),
+        "lost": figure([failover.lost for failover in failovers], "", 0, at_most=True, skip_reason=skip_reason),
+        "doubled_exactly_once": figure([], "", 0, at_most=True, skip_reason="`python -m bench.recovery` counts them"),
+        "run_twice_at_least_once": figure([failover.run_twice for failover in failovers], "", skip_reason=skip_reason),
     }
 
 
@@ -83,10 +85,10 @@ def task_failovers(runs: int, directory: Path) -> tuple[list[Failover], str]:
     return [failover_tasks.measure(directory / f"tasks-{run}", TASKS_PER_S) for run in range(runs)], ""
 
 
-def figures_of(silences: list[float]) -> dict[str, Any]:
+def figures_of(downtimes: list[float]) -> dict[str, Any]:
     return {
-        "ledger_answers_again_s": figure(silences, "s", 0.1, at_most=True),
-        "ledger_answers_again_s_max": figure([max(silences)], "s", 2.0, at_most=True),
+        "ledger_answers_again_s": figure(downtimes, "s", 0.1, at_most=True),
+        "ledger_answers_again_s_max": figure([max(downtimes)], "s", 2.0, at_most=True),
     }
 
 
@@ -95,11 +97,11 @@ def main() -> None:
     kills, task_runs = (6, 1) if options.quick else (20, 3)
     directory = disk_directory(options.directory)
     try:
-        silences = own_silences(kills, directory / "own")
-        failovers, why = task_failovers(task_runs, directory)
+        downtimes = ledger_downtimes(kills, directory / "own")
+        failovers, skip_reason = task_failovers(task_runs, directory)
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    tell("failover", kills, figures_of(silences) | task_figures(failovers, why), as_json=options.json)
+    print_report("failover", kills, figures_of(downtimes) | task_figures(failovers, skip_reason), as_json=options.json)
 
 
 if __name__ == "__main__":

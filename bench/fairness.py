@@ -22,9 +22,9 @@ import psutil
 from bench.handlers.work import FAIRNESS_TASK_S as TASK_S
 from bench.harness.backlog import disk_and_broker, fill, task_record
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.latency import THREADS, Values, started_waits
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.queues import QueueId
@@ -36,7 +36,7 @@ FULL_SPEED_PER_S = NODES * SLOTS_PER_NODE / TASK_S
 PROBES_PER_S = 40
 CACHE_MB = 8  # the minimum, so that the first quarter of the default backlog fills the cache
 BULK = QueueId("bulk", lane="io-long", tenant=tenant_digest("big"))
-BULKY = QueueId("bulky", lane="io-long")
+LARGE_BULK = QueueId("bulky", lane="io-long")
 LARGE_BYTES = 50_000
 LIMITS = {"rate_limited": ("rate:bulk", 300), "concurrency_limited": ("total:bulk", 2)}
 BLOCKED = ("paused", *LIMITS)
@@ -45,7 +45,7 @@ CASES = (*BLOCKED, *FLOODS, "node_killed")
 FILL_TASKS = 250_000  # keys that are reserved and written together
 NO_BACKPRESSURE_S = 30_000_000  # the small tenant submits to the handler that has the backlog
 INDEXED_WITHIN_S = 120.0
-LOOK_EVERY_S = 0.1
+POLL_INTERVAL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +65,7 @@ QUICK = replace(FULL, seconds=4.0)
 class Experiment:
     """Runs the cases on one cluster and appends their results to `values`."""
 
-    def __init__(self, running: Running, kafka: str, directory: Path, plan: Plan, values: Values) -> None:
+    def __init__(self, running: RunningCluster, kafka: str, directory: Path, plan: Plan, values: Values) -> None:
         self._running, self._client, self._kafka = running, running.client, kafka
         self._directory, self._plan, self._values = directory, plan, values
 
@@ -74,7 +74,7 @@ class Experiment:
         client = self._client
         client.set_limit("io-threads", SLOTS_PER_NODE)
         client.set_limit("max-backlog-s", NO_BACKPRESSURE_S)
-        for queue in (BULK, BULKY, QueueId("probe")):  # start the threads, and let the nodes learn the run times
+        for queue in (BULK, LARGE_BULK, QueueId("probe")):  # start the threads, and let the nodes learn the run times
             client.submit_many(queue.handler, [()] * (NODES * SLOTS_PER_NODE)).wait(INDEXED_WITHIN_S)
         self._probe("idle")
         client.pause("handler:bulk")
@@ -90,7 +90,7 @@ class Experiment:
         if "large_arguments" in cases:
             client.pause("handler:bulky")
             tasks = round(FULL_SPEED_PER_S * (self._plan.settle_s + self._plan.seconds + 1))
-            self._fill(tasks, task_record(BULKY, 0, "", bytes(LARGE_BYTES)))
+            self._fill(tasks, task_record(LARGE_BULK, 0, "", bytes(LARGE_BYTES)))
             with self._resumed("bulky"):
                 self._probe("large_arguments")
         with self._resumed("bulk"):
@@ -125,13 +125,15 @@ class Experiment:
             while (indexed := self._backlog()) < total:
                 if time.monotonic() > deadline:
                     raise RuntimeError(f"only {indexed} of {total} tasks were indexed within {INDEXED_WITHIN_S:g} s")
-                time.sleep(LOOK_EVERY_S)
+                time.sleep(POLL_INTERVAL_S)
             time.sleep(self._plan.settle_s)
             resident.append(sum(node.memory_info().rss for node in nodes))
         counters = [view.counters for view in self._client.nodes()]
         self._values["rss_bytes_per_task"].append((resident[1] - resident[0]) / (tasks - first))
-        self._values["index_bytes_per_task"].append(sum(one["index_bytes"] for one in counters) / tasks)
-        self._values["cached_bytes"].append(sum(one["cached_bytes"] for one in counters))
+        self._values["index_bytes_per_task"].append(
+            sum(node_counters["index_bytes"] for node_counters in counters) / tasks
+        )
+        self._values["cached_bytes"].append(sum(node_counters["cached_bytes"] for node_counters in counters))
         self._values["rss_bytes"].append(resident[1])
 
     def _probe(self, case: str, handler: str = "probe", client: Client | None = None) -> None:
@@ -149,7 +151,7 @@ class Experiment:
         if sent.failed:
             raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
         waits_s = started_waits(file, sent.count)
-        time.sleep(TASK_S + LOOK_EVERY_S)  # until the last probe is counted as executed
+        time.sleep(TASK_S + POLL_INTERVAL_S)  # until the last probe is counted as executed
         others = max(0, _executed(client) - executed - sent.count)
         self._values[f"backlog_per_s_{case}"].append(others / (time.monotonic() - began))
         for percent in (50, 99):
@@ -179,20 +181,25 @@ def measure(kafka: str, directory: Path, plan: Plan, cases: Collection[str], val
         Experiment(running, kafka, directory, plan, values).run(cases)
 
 
-def figures_of(values: Values, why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
+def figures_of(values: Values, skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
     figures = {}
     for case in ("idle", *CASES):
         p50, p99, rate = f"start_p50_ms_{case}", f"start_p99_ms_{case}", f"backlog_per_s_{case}"
-        figures[p50] = figure(values[p50], "ms", why=why)
-        figures[p99] = figure(values[p99], "ms", TASK_S * 1000 if case in FLOODS else None, at_most=True, why=why)
+        figures[p50] = figure(values[p50], "ms", skip_reason=skip_reason)
+        figures[p99] = figure(
+            values[p99], "ms", TASK_S * 1000 if case in FLOODS else None, at_most=True, skip_reason=skip_reason
+        )
         if case in BLOCKED:
-            ratios = [own / idle for own, idle in zip(values[p99], values["start_p99_ms_idle"], strict=False)]
-            figures[f"start_p99_to_idle_{case}"] = figure(ratios, "", 2.0, at_most=True, why=why)
+            ratios = [loaded / idle for loaded, idle in zip(values[p99], values["start_p99_ms_idle"], strict=False)]
+            figures[f"start_p99_to_idle_{case}"] = figure(ratios, "", 2.0, at_most=True, skip_reason=skip_reason)
         if case != "idle":
-            figures[rate] = figure(values[rate], "1/s", why=why)
+            figures[rate] = figure(values[rate], "1/s", skip_reason=skip_reason)
     targets = {"rss_bytes_per_task": 8, "index_bytes_per_task": 8, "cached_bytes": None, "rss_bytes": None}
-    return figures | {name: figure(values[name], "B", most, at_most=True, why=why) for name, most in targets.items()}
+    return figures | {
+        name: figure(values[name], "B", target, at_most=True, skip_reason=skip_reason)
+        for name, target in targets.items()
+    }
 
 
 def main() -> None:
@@ -204,13 +211,15 @@ def main() -> None:
     )
     options = parser.parse_args()
     plan, values = replace(QUICK if options.quick else FULL, tasks=options.tasks, runs=options.runs), Values(list)
-    least = round(FULL_SPEED_PER_S * len(CASES) * (plan.settle_s + plan.seconds))
-    if plan.tasks < least:
-        parser.error(f"--tasks must be at least {least}, or the backlog could run out before the last case")
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for run in range(0 if why else plan.runs):
+    tasks_min = round(FULL_SPEED_PER_S * len(CASES) * (plan.settle_s + plan.seconds))
+    if plan.tasks < tasks_min:
+        parser.error(f"--tasks must be at least {tasks_min}, or the backlog could run out before the last case")
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for run in range(0 if skip_reason else plan.runs):
             measure(kafka, directory / str(run), plan, options.only, values)
-    tell("fairness", plan.runs, figures_of(values, why or "not selected by --only"), as_json=options.json)
+    print_report(
+        "fairness", plan.runs, figures_of(values, skip_reason or "not selected by --only"), as_json=options.json
+    )
 
 
 if __name__ == "__main__":

@@ -19,12 +19,12 @@ from typing import Any
 
 from bench.harness.backlog import bench_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
 from bench.latency import started_waits
-from bench.workloads.drain import Queue, drain
+from bench.workloads.drain import Backlog, drain
 from bench.workloads.takeover import CLAIMS, HANDLERS, take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.kafka_jars import BrokerError
@@ -34,7 +34,7 @@ PER_S = 200  # for both guarantees together
 THREADS = 16
 WARM_UP_S = 6.0  # skips the first tasks of each partition, which are claimed under any guarantee
 WARM_UP_PER_S = 1_000
-STARTERS = {"at_least_once": "start_repeatable", "exactly_once": "start_once"}
+START_HANDLERS = {"at_least_once": "start_repeatable", "exactly_once": "start_once"}
 
 Values = defaultdict[str, list[float]]
 
@@ -47,24 +47,24 @@ class Plan:
     tasks: int
     seconds: float
     claims: int
-    leaders_too: bool
+    kills_leader: bool
 
 
-FULL = Plan(runs=3, tasks=200_000, seconds=15.0, claims=CLAIMS, leaders_too=True)
-QUICK = Plan(runs=1, tasks=50_000, seconds=5.0, claims=CLAIMS, leaders_too=False)
+FULL = Plan(runs=3, tasks=200_000, seconds=15.0, claims=CLAIMS, kills_leader=True)
+QUICK = Plan(runs=1, tasks=50_000, seconds=5.0, claims=CLAIMS, kills_leader=False)
 
 
 def measure_rates(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
     rates = {}
     for name, handler in (("at_least_once", "noop"), ("exactly_once", "noop_once")):
-        queue = Queue(
+        backlog = Backlog(
             nodes=NODES,
             workers=1,
             tasks=plan.tasks,
             modules=("bench.handlers.noop_handlers", *HANDLERS),
             handler=handler,
         )
-        drained = drain(kafka, directory / name, queue)
+        drained = drain(kafka, directory / name, backlog)
         rates[name] = drained.tasks_per_s
         values[f"{name}_tasks_per_s"].append(drained.tasks_per_s)
         values[f"{name}_cpu_us_per_task"].append(drained.cpu_us_per_task)
@@ -73,8 +73,8 @@ def measure_rates(plan: Plan, kafka: str, directory: Path, values: Values) -> No
 
 def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
     with running_cluster(directory, HANDLERS, kafka) as running:
-        by_turns(running.client, directory / "warm", WARM_UP_PER_S, WARM_UP_S)
-        waits = by_turns(running.client, directory / "starts", PER_S, plan.seconds)
+        submit_alternately(running.client, directory / "warm", WARM_UP_PER_S, WARM_UP_S)
+        waits = submit_alternately(running.client, directory / "starts", PER_S, plan.seconds)
     for name, ordered in waits.items():
         for percent in (50, 99):
             values[f"{name}_start_p{percent}_ms"].append(percentile(ordered, percent) * 1000)
@@ -83,48 +83,48 @@ def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> N
         values[f"claim_added_p{percent}_ms"].append(next(pair) - next(pair))
 
 
-def by_turns(client: Client, stem: Path, per_s: float, seconds: float) -> dict[str, list[float]]:
+def submit_alternately(client: Client, stem: Path, per_s: float, seconds: float) -> dict[str, list[float]]:
     """Submit with both guarantees alternately, and return each one's sorted waits from submit call to start."""
-    files = {name: stem.with_name(f"{stem.name}-{name}") for name in STARTERS}
-    turns = itertools.cycle(STARTERS.items())
+    files = {name: stem.with_name(f"{stem.name}-{name}") for name in START_HANDLERS}
+    alternation = itertools.cycle(START_HANDLERS.items())
 
     def submit(_: float) -> None:
-        name, handler = next(turns)
+        name, handler = next(alternation)
         client.submit(handler, time.monotonic_ns(), str(files[name]))
 
     sent = open_loop(submit, per_s=per_s, seconds=seconds, threads=THREADS)
     if sent.failed:
         raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
-    share = sent.count // len(STARTERS)
+    share = sent.count // len(START_HANDLERS)
     return {name: started_waits(file, share) for name, file in files.items()}
 
 
 def measure_takeovers(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
-    for ending, kill_leader in (("", False), ("_leader", True)):
-        if kill_leader and not plan.leaders_too:
+    for suffix, kill_leader in (("", False), ("_leader", True)):
+        if kill_leader and not plan.kills_leader:
             continue
-        found = take_over(kafka, directory / f"takeover{ending}", claims=plan.claims, kill_leader=kill_leader)
-        values[f"takeover_starts_s{ending}"].append(found.starts_s)
-        values[f"takeover_done_s{ending}"].append(found.done_s)
-        values[f"takeover_claims_held{ending}"].append(found.claims)
-        values[f"takeover_checks{ending}"].append(found.checked)
+        takeover = take_over(kafka, directory / f"takeover{suffix}", claims=plan.claims, kill_leader=kill_leader)
+        values[f"takeover_starts_s{suffix}"].append(takeover.starts_s)
+        values[f"takeover_done_s{suffix}"].append(takeover.done_s)
+        values[f"takeover_claims_held{suffix}"].append(takeover.claims)
+        values[f"takeover_checks{suffix}"].append(takeover.checked)
 
 
-def figures_of(values: Values, why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
-    bounded = {
-        "exactly_once_ratio": figure(values["exactly_once_ratio"], "", 0.6, why=why),
-        "claim_added_p50_ms": figure(values["claim_added_p50_ms"], "ms", 3.0, at_most=True, why=why),
-        "takeover_starts_s": figure(values["takeover_starts_s"], "s", 1.5, at_most=True, why=why),
-        "takeover_done_s": figure(values["takeover_done_s"], "s", why=why),
+def figures_of(values: Values, skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
+    with_targets = {
+        "exactly_once_ratio": figure(values["exactly_once_ratio"], "", 0.6, skip_reason=skip_reason),
+        "claim_added_p50_ms": figure(values["claim_added_p50_ms"], "ms", 3.0, at_most=True, skip_reason=skip_reason),
+        "takeover_starts_s": figure(values["takeover_starts_s"], "s", 1.5, at_most=True, skip_reason=skip_reason),
+        "takeover_done_s": figure(values["takeover_done_s"], "s", skip_reason=skip_reason),
     }
     units = {"tasks_per_s": "1/s", "cpu_us_per_task": "us", "ms": "ms", "s": "s"}
     others = {}
     for name, measured in values.items():
-        if name not in bounded:
-            unit = next((unit for ending, unit in units.items() if name.endswith(f"_{ending}")), "")
-            others[name] = figure(measured, "s" if "_s_" in name else unit, why=why)
-    return bounded | others
+        if name not in with_targets:
+            unit = next((unit for suffix, unit in units.items() if name.endswith(f"_{suffix}")), "")
+            others[name] = figure(measured, "s" if "_s_" in name else unit, skip_reason=skip_reason)
+    return with_targets | others
 
 
 def main() -> None:
@@ -132,7 +132,7 @@ def main() -> None:
     parser.add_argument("--only", choices=("rates", "starts", "takeovers"), help="one of the three parts")
     options = parser.parse_args()
     plan = QUICK if options.quick else FULL
-    values, why = Values(list), f"only {options.only} was asked for" if options.only else ""
+    values, skip_reason = Values(list), f"only {options.only} was asked for" if options.only else ""
     parts = {"rates": measure_rates, "starts": measure_starts, "takeovers": measure_takeovers}
     directory = disk_directory(options.directory)
     try:
@@ -143,10 +143,10 @@ def main() -> None:
                     with bench_broker(options.directory) as kafka:
                         measure(plan, kafka, directory / f"{name}-{run}", values)
     except BrokerError as error:
-        why = f"no broker: {error}"
+        skip_reason = f"no broker: {error}"
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    tell("guarantees", plan.runs, figures_of(values, why), as_json=options.json)
+    print_report("guarantees", plan.runs, figures_of(values, skip_reason), as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import time
 import uuid
 
 from bench.harness.backlog import bench_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.run_notes import RunNotes
@@ -25,31 +25,31 @@ from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import TaskFilter
 
 KAFKA_BYTES = 70  # overhead of a batch with one record
-T_MS = 1_800_000_000_000
+START_MS = 1_800_000_000_000
 ERROR = "ConnectionError: HTTPSConnectionPool(host='mail.example', port=443): no answer for order {}, after 30 seconds"
 SIZES = {"1_per_s": (1, False), "10_per_s": (10, False), "100_per_s": (100, False), "2000_per_s": (2000, False)}
-NOTED = 100_000
+RECORDED_RUNS = 100_000
 BLOCK_RUNS = 1000
 
 
 def runs(count: int, *, are_failing: bool) -> list[EndedRun]:
     """Generate `count` runs of three handlers that end within about a second."""
-    chance, found, at_ms = random.Random(count), list[EndedRun](), float(T_MS)
+    rng, found, at_ms = random.Random(count), list[EndedRun](), float(START_MS)
     for number in range(count):
-        at_ms += 2000 * chance.random() / count
-        error = ERROR.format(chance.randrange(10**6)) if are_failing else ""
+        at_ms += 2000 * rng.random() / count
+        error = ERROR.format(rng.randrange(10**6)) if are_failing else ""
         found.append(
             EndedRun(
-                key=5_000_000 + number + chance.randrange(20),  # keys finish roughly in order
-                handler=chance.choice(("send_mail", "resize", "bill")),
+                key=5_000_000 + number + rng.randrange(20),  # keys finish roughly in order
+                handler=rng.choice(("send_mail", "resize", "bill")),
                 kind="",
                 state=RunState.FAILED if are_failing else RunState.DONE,
                 attempt=1,
-                submitted_ms=int(at_ms) - chance.randrange(3, 50),
+                submitted_ms=int(at_ms) - rng.randrange(3, 50),
                 ended_ms=int(at_ms),
-                run_ms=chance.randrange(200),
+                run_ms=rng.randrange(200),
                 error=error,
-                again_ms=int(at_ms) + chance.randrange(10**5) if are_failing else 0,
+                again_ms=int(at_ms) + rng.randrange(10**5) if are_failing else 0,
             )
         )
     return found
@@ -59,15 +59,15 @@ def bytes_per_run(count: int, *, are_failing: bool) -> float:
     return (len(encode_block("node1", runs(count, are_failing=are_failing))) + KAFKA_BYTES) / count
 
 
-def keeping_us_per_run() -> float:
+def recording_us_per_run() -> float:
     """Return the CPU time to record one run and encode it in its block."""
-    value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=T_MS))
+    value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=START_MS))
     notes, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
     before = time.process_time()
-    for _ in range(NOTED // BLOCK_RUNS):
+    for _ in range(RECORDED_RUNS // BLOCK_RUNS):
         notes.ended(keys, [value] * BLOCK_RUNS, RunState.DONE)
         encode_block("node1", notes.take()[0])
-    return (time.process_time() - before) * 1e6 / NOTED
+    return (time.process_time() - before) * 1e6 / RECORDED_RUNS
 
 
 def searched_runs_per_s(kafka: str, blocks: int) -> tuple[float, float]:
@@ -79,9 +79,9 @@ def searched_runs_per_s(kafka: str, blocks: int) -> tuple[float, float]:
     producer.produce_many([(history_topic(prefix), b"", block)] * blocks, timeout_s=60)
     history = TaskHistory(kafka, prefix, producer, RunNotes(), node="node1", is_kept=True)
     rates = []
-    for chosen in (TaskFilter(keys=(1,)), TaskFilter(error="no such text")):
+    for task_filter in (TaskFilter(keys=(1,)), TaskFilter(error="no such text")):
         started = time.perf_counter()
-        page = history.page(chosen, cursor="", limit=1, timeout_s=30)
+        page = history.page(task_filter, cursor="", limit=1, timeout_s=30)
         rates.append(page.looked * BLOCK_RUNS / (time.perf_counter() - started))
     producer.stop()
     return rates[0], rates[1]
@@ -97,11 +97,11 @@ def main() -> None:
         for name, (count, failing) in {**SIZES, "10_failing_per_s": (10, True)}.items()
     }
     figures |= {
-        "keeping_us_per_run": figure([keeping_us_per_run() for _ in range(rounds)], "us"),
+        "keeping_us_per_run": figure([recording_us_per_run() for _ in range(rounds)], "us"),
         "searched_runs_per_s_by_key": figure([by_key for by_key, _ in searched], "1/s"),
         "searched_runs_per_s_by_error": figure([by_error for _, by_error in searched], "1/s"),
     }
-    tell("history", rounds, figures, as_json=options.json)
+    print_report("history", rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -12,15 +12,15 @@ import shutil
 import time
 from pathlib import Path
 
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
 TASKS, QUICK_TASKS = 1_000_000, 100_000
-AT_ONCE = 10_000
+TASKS_PER_CALL = 10_000
 TEXT = "x" * 1_000
-REST_S = 1_020.0
+IDLE_S = 1_020.0
 TIMEOUT_S = 60.0
 
 
@@ -34,13 +34,13 @@ def measure(directory: Path, tasks: int) -> tuple[float, float]:
     [node] = cluster.up()["nodes"]
     try:
         with Client(node["api"], timeout_s=TIMEOUT_S) as client:
-            for _ in range(0, tasks, AT_ONCE):
-                client.submit_many("swallow", [(TEXT,)] * AT_ONCE)
+            for _ in range(0, tasks, TASKS_PER_CALL):
+                client.submit_many("swallow", [(TEXT,)] * TASKS_PER_CALL)
             while any(lane.tasks for lane in client.lanes()[0].backlog):
                 time.sleep(1.0)
         logs = directory / "cluster" / "broker" / "logs"
         full = megabytes(logs)
-        time.sleep(REST_S)
+        time.sleep(IDLE_S)
         return full, megabytes(logs)
     finally:
         cluster.down()
@@ -50,11 +50,11 @@ def main() -> None:
     options = bench_options(__doc__).parse_args()
     directory = disk_directory(options.directory)
     try:
-        full, rested = measure(directory, QUICK_TASKS if options.quick else TASKS)
+        full, after_idle = measure(directory, QUICK_TASKS if options.quick else TASKS)
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    figures = {"once all have run": figure([full], "MB"), "a quarter of an hour later": figure([rested], "MB")}
-    tell("kafka_disk", 1, figures, as_json=options.json)
+    figures = {"once all have run": figure([full], "MB"), "a quarter of an hour later": figure([after_idle], "MB")}
+    print_report("kafka_disk", 1, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -19,8 +19,8 @@ from typing import Any
 from bench.handlers.work import LONG_S
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
-from bench.harness.moments import Event, read_moments
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.moments import Event, read_events
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.plots import flood_charts
@@ -33,7 +33,7 @@ THREADS = 4
 SETTLED_AFTER_S = 5.0
 WARM_UP_TASKS = 200
 LAST_START_WITHIN_S = 2.0  # how long to wait for the last short task; later starts are counted as the end of the run
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 FLOODS = {"sleep": ("sleep_long", ""), "burn": ("burn_long", "_burn")}  # handler and figure name suffix
 
 Values = defaultdict[str, list[float]]
@@ -51,9 +51,9 @@ FULL, QUICK = Plan(runs=3, seconds=20.0), Plan(runs=1, seconds=7.0)
 def warm_up(directory: Path, kafka: str) -> None:
     """Warm up the broker, whose first requests are ten times slower and would distort the results."""
     file = directory / "warm"
-    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as one:
+    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
         for _ in range(WARM_UP_TASKS):
-            one.client.submit("note_start", time.monotonic_ns(), str(file))
+            running.client.submit("note_start", time.monotonic_ns(), str(file))
         await_starts(file, WARM_UP_TASKS)
 
 
@@ -74,7 +74,7 @@ def run_flood(client: Client, handler: str, file: Path, *, short_s: float, alone
         else:
             time.sleep(alone_s)
         ended_ns = time.monotonic_ns()
-    flood = read_flood(read_moments(file), shorts=shorts, longs=LONG_TASKS, began_ns=began_ns, ended_ns=ended_ns)
+    flood = read_flood(read_events(file), shorts=shorts, longs=LONG_TASKS, began_ns=began_ns, ended_ns=ended_ns)
     return flood_charts.Run(flood=flood, began_s=began_ns / 1e9, samples=samples, reasons=flood_charts.reasons(client))
 
 
@@ -82,41 +82,45 @@ def await_starts(file: Path, count: int) -> None:
     """Wait up to `LAST_START_WITHIN_S` for all short tasks to start."""
     deadline = time.monotonic() + LAST_START_WITHIN_S
     while time.monotonic() < deadline:
-        if sum(moment.event is Event.SHORT_STARTED for moment in read_moments(file)) >= count:
+        if sum(record.event is Event.SHORT_STARTED for record in read_events(file)) >= count:
             return
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def measure(name: str, plan: Plan, directory: Path, kafka: str, values: Values) -> flood_charts.Run:
     """Run a flood with short tasks, then without them on a new node that has learned no labels."""
-    handler, ending = FLOODS[name]
+    handler, suffix = FLOODS[name]
     directory.mkdir(parents=True, exist_ok=True)
-    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as one:
-        run = run_flood(one.client, handler, directory / f"{name}-beside", short_s=plan.seconds)
-    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as one:
-        alone = run_flood(one.client, handler, directory / f"{name}-alone", short_s=0.0, alone_s=run.flood.ended)
-    note_waits(run.flood, values, ending)
-    values[f"long_throughput_kept{ending}"].append(throughput_kept(run.flood, alone.flood, typical_s=LONG_S))
+    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
+        run = run_flood(running.client, handler, directory / f"{name}-beside", short_s=plan.seconds)
+    with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
+        alone = run_flood(running.client, handler, directory / f"{name}-alone", short_s=0.0, alone_s=run.flood.ended)
+    record_waits(run.flood, values, suffix)
+    values[f"long_throughput_kept{suffix}"].append(throughput_kept(run.flood, alone.flood, typical_s=LONG_S))
     return run
 
 
-def note_waits(flood: Flood, values: Values, ending: str) -> None:
+def record_waits(flood: Flood, values: Values, suffix: str) -> None:
     settled, cold = flood.waits_s(since=SETTLED_AFTER_S), flood.waits_s()
-    values[f"short_wait_p50_ms{ending}"].append(percentile(settled, 50) * 1000)
-    values[f"short_wait_p99_ms{ending}"].append(percentile(settled, 99) * 1000)
-    values[f"cold_short_wait_p99_ms{ending}"].append(percentile(cold, 99) * 1000)
-    values[f"short_not_started{ending}"].append(flood.not_started)
+    values[f"short_wait_p50_ms{suffix}"].append(percentile(settled, 50) * 1000)
+    values[f"short_wait_p99_ms{suffix}"].append(percentile(settled, 99) * 1000)
+    values[f"cold_short_wait_p99_ms{suffix}"].append(percentile(cold, 99) * 1000)
+    values[f"short_not_started{suffix}"].append(flood.not_started)
 
 
-def own_figures(values: Values, why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
+def quorate_figures(values: Values, skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
     figures = {}
-    for (_, end), p99_ms in zip(FLOODS.values(), (8, 15), strict=True):
+    for (_, suffix), p99_ms in zip(FLOODS.values(), (8, 15), strict=True):
         targets = {"short_wait_p50_ms": None, "short_wait_p99_ms": p99_ms, "cold_short_wait_p99_ms": 250}
         for name, target in targets.items():
-            figures[name + end] = figure(values[name + end], "ms", target, at_most=True, why=why)
-        figures[f"long_throughput_kept{end}"] = figure(values[f"long_throughput_kept{end}"], "", 0.95, why=why)
-        figures[f"short_not_started{end}"] = figure(values[f"short_not_started{end}"], "", 0, at_most=True, why=why)
+            figures[name + suffix] = figure(values[name + suffix], "ms", target, at_most=True, skip_reason=skip_reason)
+        figures[f"long_throughput_kept{suffix}"] = figure(
+            values[f"long_throughput_kept{suffix}"], "", 0.95, skip_reason=skip_reason
+        )
+        figures[f"short_not_started{suffix}"] = figure(
+            values[f"short_not_started{suffix}"], "", 0, at_most=True, skip_reason=skip_reason
+        )
     return figures
 
 
@@ -126,16 +130,21 @@ def main() -> None:
     parser.add_argument("--pictures", type=Path, help="draw what happened into this folder, if matplotlib is installed")
     options = parser.parse_args()
     plan, names = QUICK if options.quick else FULL, (options.only,) if options.only else tuple(FLOODS)
-    values, drawn = Values(list), dict[str, flood_charts.Run]()
-    with disk_and_broker(options.directory) as (directory, kafka, why):
+    values, last_runs = Values(list), dict[str, flood_charts.Run]()
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         if kafka:
             warm_up(directory, kafka)
         for number in range(plan.runs if kafka else 0):
             for name in names:
-                drawn[name] = measure(name, plan, directory / f"node-{number}", kafka, values)
-    for name, run in drawn.items() if options.pictures else ():
+                last_runs[name] = measure(name, plan, directory / f"node-{number}", kafka, values)
+    for name, run in last_runs.items() if options.pictures else ():
         print(flood_charts.draw_flood(run, name, options.pictures))
-    tell("lanes", plan.runs, own_figures(values, why or f"only {options.only} was asked for"), as_json=options.json)
+    print_report(
+        "lanes",
+        plan.runs,
+        quorate_figures(values, skip_reason or f"only {options.only} was asked for"),
+        as_json=options.json,
+    )
 
 
 if __name__ == "__main__":

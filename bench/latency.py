@@ -17,8 +17,8 @@ from typing import Any
 
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
-from bench.harness.moments import read_moments
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.moments import read_events
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.workloads.bare_kafka import round_trips_s
@@ -29,7 +29,7 @@ THREADS = 16  # at 1,000 tasks per second, a submit can take this many ms before
 WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
 STARTED_WITHIN_S = 60.0
-LOOK_EVERY_S = 0.05
+POLL_INTERVAL_S = 0.05
 # Multiples of what Kafka alone takes in the same run, by rate and by the suffix of the cluster size.
 P50_TARGETS = {(200, ""): 1.5, (1_000, ""): 3.0, (200, "_3_nodes"): 2.0, (1_000, "_3_nodes"): 4.0}
 
@@ -47,22 +47,22 @@ FULL = Plan(runs=3, seconds=10.0, nodes=(1, 3))
 QUICK = Plan(runs=1, seconds=3.0, nodes=(1, 3))
 
 
-def measure_own(plan: Plan, nodes: int, directory: Path, kafka: str, values: Values) -> None:
+def measure_quorate(plan: Plan, nodes: int, directory: Path, kafka: str, values: Values) -> None:
     """Measure each rate on one cluster. The figures for three nodes end in `_3_nodes`."""
-    ending = "" if nodes == 1 else f"_{nodes}_nodes"
+    suffix = "" if nodes == 1 else f"_{nodes}_nodes"
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=nodes) as running:
         load(running.client, directory / "warm", WARM_UP_PER_S, WARM_UP_TASKS / WARM_UP_PER_S)
         for rate in RATES:
             loaded = load(running.client, directory / f"at-{rate}", rate, plan.seconds)
             for percent in (50, 99):
                 for name, waits_s in (("start", loaded.waits_s), ("due", loaded.due_waits_s)):
-                    values[f"{name}_p{percent}_ms_{rate}{ending}"].append(percentile(waits_s, percent) * 1000)
-            values[f"submitter_late_p99_ms_{rate}{ending}"].append(loaded.late_p99_ms)
-            values[f"submit_p50_ms_{rate}{ending}"].append(loaded.took_p50_ms)
+                    values[f"{name}_p{percent}_ms_{rate}{suffix}"].append(percentile(waits_s, percent) * 1000)
+            values[f"submitter_late_p99_ms_{rate}{suffix}"].append(loaded.late_p99_ms)
+            values[f"submit_p50_ms_{rate}{suffix}"].append(loaded.took_p50_ms)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Loaded:
+class LoadLatencies:
     """Sorted waits until the handler started, measured from the submit call and from the time that call was due."""
 
     waits_s: list[float]
@@ -71,7 +71,7 @@ class Loaded:
     took_p50_ms: float  # duration of a submit call
 
 
-def load(client: Client, file: Path, per_s: float, seconds: float) -> Loaded:
+def load(client: Client, file: Path, per_s: float, seconds: float) -> LoadLatencies:
     due_at: dict[int, float] = {}
 
     def submit(due: float) -> None:
@@ -83,7 +83,7 @@ def load(client: Client, file: Path, per_s: float, seconds: float) -> Loaded:
     if sent.failed:
         raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
     started = first_starts(file, sent.count)
-    return Loaded(
+    return LoadLatencies(
         waits_s=sorted(at - called_ns / 1e9 for called_ns, at in started.items()),
         due_waits_s=sorted(at - due_at[called_ns] for called_ns, at in started.items()),
         late_p99_ms=sent.late_p99_ms,
@@ -101,50 +101,54 @@ def first_starts(file: Path, count: int, within_s: float = STARTED_WITHIN_S) -> 
     deadline = time.monotonic() + within_s
     while True:
         first: dict[int, float] = {}
-        for moment in read_moments(file):
-            first.setdefault(moment.number, moment.at_ns / 1e9)
+        for record in read_events(file):
+            first.setdefault(record.number, record.at_ns / 1e9)
         if len(first) >= count:
             return first
         if time.monotonic() > deadline:
             raise RuntimeError(f"{len(first)} of {count} tasks had started after {within_s:g} s")
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
-def own_figures(values: Values, why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
+def quorate_figures(values: Values, skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
     figures = {
-        name: figure(values[name], "ms", why=why)
+        name: figure(values[name], "ms", skip_reason=skip_reason)
         for name in (f"kafka_{percent}_ms_{rate}" for rate in RATES for percent in ("p50", "p99"))
     }
-    for ending in ("", "_3_nodes"):
+    for suffix in ("", "_3_nodes"):
         for rate in RATES:
             for percent in ("p50", "p99"):
-                name = f"start_{percent}_ms_{rate}{ending}"
+                name = f"start_{percent}_ms_{rate}{suffix}"
                 kafka = values[f"kafka_{percent}_ms_{rate}"]
-                ratios = [own / floor for own, floor in zip(values[name], kafka, strict=True)]
-                figures[name] = figure(values[name], "ms", why=why)
-                to_kafka = f"start_{percent}_to_kafka_{rate}{ending}"
+                ratios = [quorate_ms / kafka_ms for quorate_ms, kafka_ms in zip(values[name], kafka, strict=True)]
+                figures[name] = figure(values[name], "ms", skip_reason=skip_reason)
+                to_kafka = f"start_{percent}_to_kafka_{rate}{suffix}"
                 figures[to_kafka] = figure(
-                    ratios, "", P50_TARGETS[rate, ending] if percent == "p50" else None, at_most=True, why=why
+                    ratios,
+                    "",
+                    P50_TARGETS[rate, suffix] if percent == "p50" else None,
+                    at_most=True,
+                    skip_reason=skip_reason,
                 )
             for part in ("due_p50_ms", "due_p99_ms", "submit_p50_ms", "submitter_late_p99_ms"):
-                name = f"{part}_{rate}{ending}"
-                figures[name] = figure(values[name], "ms", why=why)
+                name = f"{part}_{rate}{suffix}"
+                figures[name] = figure(values[name], "ms", skip_reason=skip_reason)
     return figures
 
 
 def main() -> None:
     options = bench_options(__doc__).parse_args()
     plan, values = QUICK if options.quick else FULL, Values(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for run in range(0 if why else plan.runs):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for run in range(0 if skip_reason else plan.runs):
             for nodes in plan.nodes:
-                measure_own(plan, nodes, directory / f"own-{nodes}-{run}", kafka, values)
+                measure_quorate(plan, nodes, directory / f"own-{nodes}-{run}", kafka, values)
             for rate in RATES:
                 waits_s = round_trips_s(kafka, per_s=rate, seconds=plan.seconds, threads=THREADS)
                 for percent in (50, 99):
                     values[f"kafka_p{percent}_ms_{rate}"].append(percentile(waits_s, percent) * 1000)
-    tell("latency", plan.runs, own_figures(values, why), as_json=options.json)
+    print_report("latency", plan.runs, quorate_figures(values, skip_reason), as_json=options.json)
 
 
 if __name__ == "__main__":

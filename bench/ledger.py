@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 
 from bench.harness.big_ledger import DENSE_KEYS, SCATTERED_KEYS, big_ledger, put_on_disk
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import NodeGroup, disk_directory
 from bench.peers import etcd
 
-OWN, STOCK = "bench.harness.ledger_node", "bench.peers.stock_pysyncobj"
+QUORATE_NODE, STOCK_NODE = "bench.harness.ledger_node", "bench.peers.stock_pysyncobj"
 SNAPSHOT_NEVER_S = 3600.0
 THREADS = 64
 MARKS_WINDOW = 8  # calls in flight, each with 4,096 keys
@@ -47,15 +47,15 @@ FULL = Plan(runs=5, claims_s=4.0, other_s=3.0, idle_s=10.0, stall_s=12.0)
 QUICK = Plan(runs=3, claims_s=0.8, other_s=0.4, idle_s=1.0, stall_s=2.5)
 
 
-def measure_own(plan: Plan, directory: Path, values: Values) -> None:
-    with NodeGroup(OWN, directory, str(SNAPSHOT_NEVER_S)) as group:
+def measure_quorate(plan: Plan, directory: Path, values: Values) -> None:
+    with NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_NEVER_S)) as group:
         leader, follower = group.nodes[group.leader()], group.nodes[group.follower()]
         leader.ask("claims", threads=THREADS, seconds=WARM_UP_S)
         at_leader = leader.ask("claims", threads=THREADS, seconds=plan.claims_s)
         at_follower = follower.ask("claims", threads=THREADS, seconds=plan.other_s)
-        alone = leader.ask("claims", threads=1, seconds=plan.other_s)
-        whole = leader.ask("marks", window=MARKS_WINDOW, seconds=plan.other_s, interleaved=False)
-        thirds = leader.ask("marks", window=MARKS_WINDOW, seconds=plan.other_s, interleaved=True)
+        single = leader.ask("claims", threads=1, seconds=plan.other_s)
+        consecutive = leader.ask("marks", window=MARKS_WINDOW, seconds=plan.other_s, interleaved=False)
+        every_third_key = leader.ask("marks", window=MARKS_WINDOW, seconds=plan.other_s, interleaved=True)
         time.sleep(SETTLE_S)
         began, cpu_s = time.monotonic(), group.cpu_s()
         time.sleep(plan.idle_s)
@@ -65,43 +65,45 @@ def measure_own(plan: Plan, directory: Path, values: Values) -> None:
     values["claim_p99_ms_64"].append(at_leader["p99_ms"])
     values["claims_per_s_64_follower"].append(at_follower["per_s"])
     values["calls_per_entry_64"].append(at_leader["calls_per_entry"])
-    values["claim_p50_ms_1"].append(alone["p50_ms"])
-    values["claim_p99_ms_1"].append(alone["p99_ms"])
-    values["marks_per_s"].append(whole["marks_per_s"])
-    values["marks_per_s_interleaved"].append(thirds["marks_per_s"])
+    values["claim_p50_ms_1"].append(single["p50_ms"])
+    values["claim_p99_ms_1"].append(single["p99_ms"])
+    values["marks_per_s"].append(consecutive["marks_per_s"])
+    values["marks_per_s_interleaved"].append(every_third_key["marks_per_s"])
     values["idle_cpu_cores_3"].append(idle)
-    values["failed_calls"].append(sum(one["failed"] for one in (at_leader, at_follower, alone, whole, thirds)))
+    values["failed_calls"].append(
+        sum(one["failed"] for one in (at_leader, at_follower, single, consecutive, every_third_key))
+    )
 
 
 def measure_stock(plan: Plan, directory: Path, values: Values) -> None:
-    with NodeGroup(STOCK, directory) as group:
+    with NodeGroup(STOCK_NODE, directory) as group:
         leader = group.nodes[group.leader()]
         leader.ask("claims", threads=THREADS, seconds=WARM_UP_S)
-        many = leader.ask("claims", threads=THREADS, seconds=plan.claims_s)
-        alone = leader.ask("claims", threads=1, seconds=plan.other_s)
-    _note_calls(values, many, alone)
+        concurrent = leader.ask("claims", threads=THREADS, seconds=plan.claims_s)
+        single = leader.ask("claims", threads=1, seconds=plan.other_s)
+    _record_calls(values, concurrent, single)
 
 
 def measure_etcd(plan: Plan, directory: Path, values: Values) -> None:
     with etcd.EtcdGroup(directory) as group:
         group.puts(callers=THREADS, seconds=WARM_UP_S)
-        many = group.puts(callers=THREADS, seconds=plan.claims_s)
-        alone = group.puts(callers=1, seconds=plan.other_s)
-    _note_calls(values, many, alone)
+        concurrent = group.puts(callers=THREADS, seconds=plan.claims_s)
+        single = group.puts(callers=1, seconds=plan.other_s)
+    _record_calls(values, concurrent, single)
 
 
-def _note_calls(values: Values, many: dict[str, Any], alone: dict[str, Any]) -> None:
-    values["calls_per_s_64"].append(many["per_s"])
-    values["call_p50_ms_64"].append(many["p50_ms"])
-    values["call_p99_ms_64"].append(many["p99_ms"])
-    values["call_p50_ms_1"].append(alone["p50_ms"])
-    values["call_p99_ms_1"].append(alone["p99_ms"])
+def _record_calls(values: Values, concurrent: dict[str, Any], single: dict[str, Any]) -> None:
+    values["calls_per_s_64"].append(concurrent["per_s"])
+    values["call_p50_ms_64"].append(concurrent["p50_ms"])
+    values["call_p99_ms_64"].append(concurrent["p99_ms"])
+    values["call_p50_ms_1"].append(single["p50_ms"])
+    values["call_p99_ms_1"].append(single["p99_ms"])
 
 
 def measure_big(plan: Plan, directory: Path, values: Values) -> None:
     """Measure the restart time, memory, snapshot size and snapshot stall of a long-lived ledger."""
     sections = big_ledger()
-    group = NodeGroup(OWN, directory, str(SNAPSHOT_EVERY_S))
+    group = NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_EVERY_S))
     for address in group.addresses:
         put_on_disk(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
     del sections
@@ -109,11 +111,11 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
         leader, follower = group.leader(), group.follower()
         first = {path.name for path in group.data_directory(leader).glob("snapshot-*")}
         answered = group.nodes[leader].ask("claims", threads=1, seconds=plan.stall_s)
-        taken = [path for path in group.data_directory(leader).glob("snapshot-*") if path.name not in first]
-        if not taken:
+        new_snapshots = [path for path in group.data_directory(leader).glob("snapshot-*") if path.name not in first]
+        if not new_snapshots:
             raise RuntimeError(f"no snapshot was taken within {plan.stall_s:g} s")
         values["snapshot_stall_ms"].append(answered["longest_gap_ms"])
-        values["snapshot_bytes_1e9"].append(max(path.stat().st_size for path in taken))
+        values["snapshot_bytes_1e9"].append(max(path.stat().st_size for path in new_snapshots))
         for _ in range(plan.runs):
             group.nodes[follower].kill()
             began = time.monotonic()
@@ -130,59 +132,59 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
             values["rss_peak_bytes_1e9"].append(memory.peak_bytes)
 
 
-def ratios(own: list[float], peer: list[float]) -> list[float]:
+def ratios(quorate_values: list[float], peer: list[float]) -> list[float]:
     """Return the ratio within each round."""
-    return [mine / other for mine, other in zip(own, peer, strict=True)]
+    return [quorate_value / peer_value for quorate_value, peer_value in zip(quorate_values, peer, strict=True)]
 
 
-def own_figures(own: Values, puts: Values, stock: Values) -> dict[str, Any]:
-    claims = own["claims_per_s_64"]
+def quorate_figures(quorate_values: Values, puts: Values, stock: Values) -> dict[str, Any]:
+    claims = quorate_values["claims_per_s_64"]
     return {
-        "marks_per_s": figure(own["marks_per_s"], "1/s", 4_000_000),
-        "marks_per_s_interleaved": figure(own["marks_per_s_interleaved"], "1/s", 1_000_000),
+        "marks_per_s": figure(quorate_values["marks_per_s"], "1/s", 4_000_000),
+        "marks_per_s_interleaved": figure(quorate_values["marks_per_s_interleaved"], "1/s", 1_000_000),
         "claims_per_s_64": figure(claims, "1/s", 25_000),
-        "claims_per_s_64_follower": figure(own["claims_per_s_64_follower"], "1/s"),
-        "claim_p50_ms_64": figure(own["claim_p50_ms_64"], "ms"),
-        "claim_p99_ms_64": figure(own["claim_p99_ms_64"], "ms"),
-        "calls_per_entry_64": figure(own["calls_per_entry_64"], ""),
-        "claim_p50_ms_1": figure(own["claim_p50_ms_1"], "ms", 1, at_most=True),
-        "claim_p99_ms_1": figure(own["claim_p99_ms_1"], "ms", 10, at_most=True),
+        "claims_per_s_64_follower": figure(quorate_values["claims_per_s_64_follower"], "1/s"),
+        "claim_p50_ms_64": figure(quorate_values["claim_p50_ms_64"], "ms"),
+        "claim_p99_ms_64": figure(quorate_values["claim_p99_ms_64"], "ms"),
+        "calls_per_entry_64": figure(quorate_values["calls_per_entry_64"], ""),
+        "claim_p50_ms_1": figure(quorate_values["claim_p50_ms_1"], "ms", 1, at_most=True),
+        "claim_p99_ms_1": figure(quorate_values["claim_p99_ms_1"], "ms", 10, at_most=True),
         "ratio_to_etcd_puts_64": figure(
-            ratios(claims, puts["calls_per_s_64"]) if puts else [], "", 5, why=etcd.MISSING
+            ratios(claims, puts["calls_per_s_64"]) if puts else [], "", 5, skip_reason=etcd.MISSING
         ),
         "ratio_to_stock_pysyncobj": figure(ratios(claims, stock["calls_per_s_64"]), "", 6),
-        "snapshot_bytes_1e9": figure(own["snapshot_bytes_1e9"], "bytes", 16 * MB, at_most=True),
-        "snapshot_stall_ms": figure(own["snapshot_stall_ms"], "ms", 50, at_most=True),
-        "restart_s_1e9": figure(own["restart_s_1e9"], "s", 0.5, at_most=True),
-        "rss_bytes_1e9": figure(own["rss_bytes_1e9"], "bytes", 64 * MB, at_most=True),
-        "rss_peak_bytes_1e9": figure(own["rss_peak_bytes_1e9"], "bytes"),
-        "idle_cpu_cores_3": figure(own["idle_cpu_cores_3"], "cores", 0.09, at_most=True),
-        "failed_calls": figure(own["failed_calls"], "", 0, at_most=True),
+        "snapshot_bytes_1e9": figure(quorate_values["snapshot_bytes_1e9"], "bytes", 16 * MB, at_most=True),
+        "snapshot_stall_ms": figure(quorate_values["snapshot_stall_ms"], "ms", 50, at_most=True),
+        "restart_s_1e9": figure(quorate_values["restart_s_1e9"], "s", 0.5, at_most=True),
+        "rss_bytes_1e9": figure(quorate_values["rss_bytes_1e9"], "bytes", 64 * MB, at_most=True),
+        "rss_peak_bytes_1e9": figure(quorate_values["rss_peak_bytes_1e9"], "bytes"),
+        "idle_cpu_cores_3": figure(quorate_values["idle_cpu_cores_3"], "cores", 0.09, at_most=True),
+        "failed_calls": figure(quorate_values["failed_calls"], "", 0, at_most=True),
     }
 
 
 def peer_figures(values: Values) -> dict[str, Any]:
-    return {name: figure(of_runs, "ms" if "_ms_" in name else "1/s") for name, of_runs in values.items()}
+    return {name: figure(samples, "ms" if "_ms_" in name else "1/s") for name, samples in values.items()}
 
 
 def main() -> None:
     options = bench_options(__doc__).parse_args()
     plan = QUICK if options.quick else FULL
-    own, stock, puts = Values(list), Values(list), Values(list)
+    quorate_values, stock, puts = Values(list), Values(list), Values(list)
     directory = disk_directory(options.directory)
     try:
         for _ in range(plan.runs):
-            measure_own(plan, directory / "own", own)
+            measure_quorate(plan, directory / "own", quorate_values)
             measure_stock(plan, directory / "stock", stock)
             if etcd.installed():
                 measure_etcd(plan, directory / "etcd", puts)
-        measure_big(plan, directory / "big", own)
+        measure_big(plan, directory / "big", quorate_values)
     finally:
         shutil.rmtree(directory, ignore_errors=True)
     peers = {"stock_pysyncobj": peer_figures(stock)}
     if puts:
         peers[f"etcd_{etcd.version()}"] = peer_figures(puts)
-    tell("ledger", plan.runs, own_figures(own, puts, stock), peers, as_json=options.json)
+    print_report("ledger", plan.runs, quorate_figures(quorate_values, puts, stock), peers, as_json=options.json)
 
 
 if __name__ == "__main__":

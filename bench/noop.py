@@ -19,11 +19,11 @@ from typing import Any
 
 from bench.ceiling import ceiling_tasks_per_s
 from bench.harness.backlog import bench_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.peers.python_peers import PEERS, noop_tasks_per_s
-from bench.workloads.alone import alone
-from bench.workloads.drain import Drained, Queue, drain
+from bench.workloads.alone import standalone_executor
+from bench.workloads.drain import Backlog, DrainResult, drain
 from quorate.executor import Lane, Source
 
 WORKERS = 2
@@ -38,7 +38,7 @@ def _nothing() -> None:
 
 def executor_tasks_per_s(count: int) -> float:
     """Measure a warmed-up executor. One worker plus the reserved one gives two processes, as in the process pool."""
-    with alone(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
+    with standalone_executor(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
         started.tasks_per_s(WARM_TASKS)
         return started.tasks_per_s(count)
 
@@ -63,9 +63,8 @@ class Size:
     executor_tasks: int
 
 
-FULL = Size(
-    rounds=3, tasks=400_000, tasks_3_nodes=300_000, ceiling_tasks=600_000, executor_tasks=300_000
-)  # five minutes
+# A full run takes five minutes.
+FULL = Size(rounds=3, tasks=400_000, tasks_3_nodes=300_000, ceiling_tasks=600_000, executor_tasks=300_000)
 QUICK = Size(rounds=1, tasks=200_000, tasks_3_nodes=150_000, ceiling_tasks=300_000, executor_tasks=100_000)
 
 
@@ -73,8 +72,8 @@ QUICK = Size(rounds=1, tasks=200_000, tasks_3_nodes=150_000, ceiling_tasks=300_0
 class Round:
     """The results of one round. `peers` has each other system's rate, or the reason why it was not measured."""
 
-    one: Drained
-    three: Drained
+    one_node: DrainResult
+    three_nodes: DrainResult
     ceiling: float
     executor: float
     pool: float
@@ -83,9 +82,9 @@ class Round:
 
 def measure(kafka: str, directory: Path, size: Size, *, quick: bool) -> Round:
     return Round(
-        one=drain(kafka, directory / "one", Queue(nodes=1, workers=WORKERS, tasks=size.tasks)),
+        one_node=drain(kafka, directory / "one", Backlog(nodes=1, workers=WORKERS, tasks=size.tasks)),
         ceiling=ceiling_tasks_per_s(kafka, size.ceiling_tasks),
-        three=drain(kafka, directory / "three", Queue(nodes=3, workers=1, tasks=size.tasks_3_nodes)),
+        three_nodes=drain(kafka, directory / "three", Backlog(nodes=3, workers=1, tasks=size.tasks_3_nodes)),
         executor=executor_tasks_per_s(size.executor_tasks),
         pool=pool_tasks_per_s(POOL_TASKS),
         peers={name: noop_tasks_per_s(name, quick=quick) for name in PEERS},
@@ -94,32 +93,40 @@ def measure(kafka: str, directory: Path, size: Size, *, quick: bool) -> Round:
 
 def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return Quorate's figures and the peers'. Ratios are taken within a round, so that noise affects both sides."""
-    rates = {name: [rate for one in rounds if isinstance(rate := one.peers[name], float)] for name in PEERS}
-    why = {
-        name: next((str(one.peers[name]) for one in rounds if isinstance(one.peers[name], str)), "") for name in PEERS
+    rates = {name: [rate for result in rounds if isinstance(rate := result.peers[name], float)] for name in PEERS}
+    skip_reason = {
+        name: next((str(result.peers[name]) for result in rounds if isinstance(result.peers[name], str)), "")
+        for name in PEERS
     }
     best = max(rates, key=lambda name: statistics.median(rates[name] or [0.0]))
-    late = "celery_acks_late"
+    celery = "celery_acks_late"
     figures = {
-        "tasks_per_s": figure([one.one.tasks_per_s for one in rounds], "1/s", 80_000),
-        "ratio_to_ceiling_tuned": figure([one.one.tasks_per_s / one.ceiling for one in rounds], "", 0.4),
-        "ratio_to_ceiling_tuned_3_nodes": figure([one.three.tasks_per_s / one.ceiling for one in rounds], "", 0.4),
-        "tasks_per_s_3_nodes": figure([one.three.tasks_per_s for one in rounds], "1/s", 50_000),
-        "ratio_to_best_python_peer": _ratio(rounds, best, 30, why[best]),
-        "ratio_to_celery_acks_late": _ratio(rounds, late, 100, why[late]),
-        "executor_tasks_per_s": figure([one.executor for one in rounds], "1/s", 400_000),
-        "ratio_to_process_pool": figure([one.executor / one.pool for one in rounds], "", 50),
-        "cpu_us_per_task": figure([one.one.cpu_us_per_task for one in rounds], "us", 20, at_most=True),
-        "cpu_us_per_task_3_nodes": figure([one.three.cpu_us_per_task for one in rounds], "us"),
-        "ceiling_tuned_tasks_per_s": figure([one.ceiling for one in rounds], "1/s"),
+        "tasks_per_s": figure([result.one_node.tasks_per_s for result in rounds], "1/s", 80_000),
+        "ratio_to_ceiling_tuned": figure([result.one_node.tasks_per_s / result.ceiling for result in rounds], "", 0.4),
+        "ratio_to_ceiling_tuned_3_nodes": figure(
+            [result.three_nodes.tasks_per_s / result.ceiling for result in rounds], "", 0.4
+        ),
+        "tasks_per_s_3_nodes": figure([result.three_nodes.tasks_per_s for result in rounds], "1/s", 50_000),
+        "ratio_to_best_python_peer": _ratio(rounds, best, 30, skip_reason[best]),
+        "ratio_to_celery_acks_late": _ratio(rounds, celery, 100, skip_reason[celery]),
+        "executor_tasks_per_s": figure([result.executor for result in rounds], "1/s", 400_000),
+        "ratio_to_process_pool": figure([result.executor / result.pool for result in rounds], "", 50),
+        "cpu_us_per_task": figure([result.one_node.cpu_us_per_task for result in rounds], "us", 20, at_most=True),
+        "cpu_us_per_task_3_nodes": figure([result.three_nodes.cpu_us_per_task for result in rounds], "us"),
+        "ceiling_tuned_tasks_per_s": figure([result.ceiling for result in rounds], "1/s"),
     }
-    peers = {name: {"tasks_per_s": figure(rates[name], "1/s", why=why[name])} for name in PEERS}
-    return figures, peers | {"process_pool": {"tasks_per_s": figure([one.pool for one in rounds], "1/s")}}
+    peers = {name: {"tasks_per_s": figure(rates[name], "1/s", skip_reason=skip_reason[name])} for name in PEERS}
+    return figures, peers | {"process_pool": {"tasks_per_s": figure([result.pool for result in rounds], "1/s")}}
 
 
-def _ratio(rounds: Sequence[Round], peer: str, target: float, why: str) -> dict[str, Any]:
-    pairs = [(one.one.tasks_per_s, one.peers[peer]) for one in rounds]
-    return figure([own / rate for own, rate in pairs if isinstance(rate, float)], "", target, why=why)
+def _ratio(rounds: Sequence[Round], peer: str, target: float, skip_reason: str) -> dict[str, Any]:
+    pairs = [(result.one_node.tasks_per_s, result.peers[peer]) for result in rounds]
+    return figure(
+        [quorate_rate / rate for quorate_rate, rate in pairs if isinstance(rate, float)],
+        "",
+        target,
+        skip_reason=skip_reason,
+    )
 
 
 def main() -> None:
@@ -134,7 +141,7 @@ def main() -> None:
                 rounds.append(measure(kafka, directory / str(number), size, quick=options.quick))
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    tell("noop", size.rounds, *figures_of(rounds), as_json=options.json)
+    print_report("noop", size.rounds, *figures_of(rounds), as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -18,9 +18,9 @@ from pathlib import Path
 import psutil
 
 from bench.harness.backlog import HANDLER, bench_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS
 from quorate import Client, new_task
 from quorate.cluster.client.submit_errors import accepted
@@ -48,7 +48,7 @@ def drain_per_s(client: Client, keys: list[int]) -> float:
     return done / (time.perf_counter() - started)
 
 
-def resident_bytes(nodes: Running) -> float:
+def resident_bytes(nodes: RunningCluster) -> float:
     return sum(psutil.Process(node["pid"]).memory_info().rss for node in nodes.nodes) / len(nodes.nodes)
 
 
@@ -82,7 +82,7 @@ def main() -> None:
     finally:
         shutil.rmtree(directory, ignore_errors=True)
     figures = {name: figure(runs, UNITS.get(name, "1/s")) for name, runs in values.items()}
-    tell("order_keys", rounds, figures, as_json=options.json)
+    print_report("order_keys", rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

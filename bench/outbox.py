@@ -18,7 +18,7 @@ from typing import Any
 
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.latency import first_starts
 from quorate.cluster.outbox.database import connector
@@ -26,13 +26,15 @@ from quorate.outbox import Outbox
 
 TABLE = "quorate_bench_outbox"
 WARM_UP = 20
-APART_S = 0.15  # maximum pause between two transactions
-LOOK_S = 0.01
+PAUSE_MAX_S = 0.15  # maximum pause between two transactions
+POLL_INTERVAL_S = 0.01
 
 Values = defaultdict[str, list[float]]
 
 
-def measure(transactions: int, idle_s: float, many: int, directory: Path, kafka: str, url: str, values: Values) -> None:
+def measure(
+    transactions: int, idle_s: float, batch_tasks: int, directory: Path, kafka: str, url: str, values: Values
+) -> None:
     if not url:
         (directory / "outbox.db").touch()
         url = f"sqlite:///{directory}/outbox.db"
@@ -50,13 +52,15 @@ def measure(transactions: int, idle_s: float, many: int, directory: Path, kafka:
             before_s = time.process_time()
             time.sleep(idle_s)
             values["idle_cpu_percent"].append((time.process_time() - before_s) / idle_s * 100)
-            outbox.submit_many(connection, "note_start", [(number, str(directory / "many")) for number in range(many)])
+            outbox.submit_many(
+                connection, "note_start", [(number, str(directory / "many")) for number in range(batch_tasks)]
+            )
             connection.commit()
             began_s = time.monotonic()
             while connection.execute(f"SELECT count(*) FROM {TABLE}").fetchone()[0]:
                 connection.rollback()
-                time.sleep(LOOK_S)
-            values["relayed_per_s"].append(many / (time.monotonic() - began_s))
+                time.sleep(POLL_INTERVAL_S)
+            values["relayed_per_s"].append(batch_tasks / (time.monotonic() - began_s))
         for percent in (50, 99):
             values[f"commit_to_start_p{percent}_ms"].append(percentile(waits_s, percent) * 1000)
             values[f"submit_p{percent}_ms"].append(percentile(took_s, percent) * 1000)
@@ -69,7 +73,7 @@ def one_by_one(outbox: Outbox, connection: Any, file: Path, count: int) -> tuple
     committed_s: dict[int, float] = {}
     took_s: list[float] = []
     for _ in range(count):
-        time.sleep(random.uniform(0, APART_S))
+        time.sleep(random.uniform(0, PAUSE_MAX_S))
         called_ns = time.monotonic_ns()
         outbox.submit(connection, "note_start", called_ns, str(file))
         took_s.append((time.monotonic_ns() - called_ns) / 1e9)
@@ -81,19 +85,19 @@ def one_by_one(outbox: Outbox, connection: Any, file: Path, count: int) -> tuple
 
 def main() -> None:
     parser = bench_options(__doc__)
-    parser.add_argument("--database", default="", help="sqlite:///.. or postgresql://..; a SQLite file of its own")
+    parser.add_argument("--database", default="", help="sqlite:///... or postgresql://... (default: a new SQLite file)")
     options = parser.parse_args()
-    runs, transactions, idle_s, many = (1, 100, 3.0, 10_000) if options.quick else (3, 300, 10.0, 50_000)
+    runs, transactions, idle_s, batch_tasks = (1, 100, 3.0, 10_000) if options.quick else (3, 300, 10.0, 50_000)
     values = Values(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for run in range(0 if why else runs):
-            own = directory / f"own-{run}"
-            own.mkdir()
-            measure(transactions, idle_s, many, own, kafka, options.database, values)
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for run in range(0 if skip_reason else runs):
+            run_directory = directory / f"own-{run}"
+            run_directory.mkdir()
+            measure(transactions, idle_s, batch_tasks, run_directory, kafka, options.database, values)
     names = [f"{what}_p{percent}_ms" for what in ("commit_to_start", "submit") for percent in (50, 99)]
     units = dict.fromkeys(names, "ms") | {"idle_cpu_percent": "%", "relayed_per_s": "1/s"}
-    figures = {name: figure(values[name], unit, why=why) for name, unit in units.items()}
-    tell("outbox", runs, figures, as_json=options.json)
+    figures = {name: figure(values[name], unit, skip_reason=skip_reason) for name, unit in units.items()}
+    print_report("outbox", runs, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

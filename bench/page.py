@@ -19,31 +19,31 @@ from collections.abc import Iterator
 
 import psutil
 
-from bench.cost import Spent, thread_names
+from bench.cost import ResourceUsage, thread_names
 from bench.harness.backlog import disk_and_broker
-from bench.harness.measurement import bench_options, figure, tell
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS, fill_lane
 
 FIRST_PAGE = "/live?parts=summary,cluster,history"
-OF_THE_PAGE = ("web", "asyncio", "page")
-OF_QUESTIONS = ("quorate-api",)  # they serve other nodes, and this benchmark's client, which is idle meanwhile
+WEB_THREADS = ("web", "asyncio", "page")
+API_THREADS = ("quorate-api",)  # they serve other nodes, and this benchmark's client, which is idle meanwhile
 SETTLED_S = 5.0
 BUSY_PER_S = 50_000
 
 
 @contextlib.contextmanager
-def looked_at(page: str) -> Iterator[None]:
+def page_open(page: str) -> Iterator[None]:
     """Keep the page's live stream open and read it, as a browser does."""
     connection = http.client.HTTPConnection(page.removeprefix("http://"), timeout=30)
     connection.request("GET", FIRST_PAGE)
-    answer = connection.getresponse()
-    if answer.status != 200:
-        raise RuntimeError(f"{page}{FIRST_PAGE} answers {answer.status}")
+    response = connection.getresponse()
+    if response.status != 200:
+        raise RuntimeError(f"{page}{FIRST_PAGE} answers {response.status}")
 
     def read() -> None:
         with contextlib.suppress(OSError, ValueError, http.client.HTTPException):
-            while answer.read1():
+            while response.read1():
                 pass
 
     reader = threading.Thread(target=read, daemon=True)
@@ -57,14 +57,14 @@ def looked_at(page: str) -> Iterator[None]:
             connection.sock.close()
 
 
-def cores_of_page(running: Running, seconds: float) -> float:
+def cores_of_page(running: RunningCluster, seconds: float) -> float:
     """Return how many cores the web UI keeps busy, summed over all nodes."""
     processes = [psutil.Process(int(node["pid"])) for node in running.nodes]
-    began, before = time.monotonic(), Spent.now(processes)
+    began, before = time.monotonic(), ResourceUsage.now(processes)
     time.sleep(seconds)
-    after, took_s = Spent.now(processes), time.monotonic() - began
+    after, took_s = ResourceUsage.now(processes), time.monotonic() - began
     names = {thread: name for process in processes for thread, name in thread_names(process.pid).items()}
-    served = [thread for thread, name in names.items() if name.startswith(OF_THE_PAGE + OF_QUESTIONS)]
+    served = [thread for thread, name in names.items() if name.startswith(WEB_THREADS + API_THREADS)]
     return sum(after.cpu_ns.get(thread, 0) - before.cpu_ns.get(thread, 0) for thread in served) / 1e9 / took_s
 
 
@@ -73,13 +73,13 @@ def main() -> None:
     rounds, seconds = (1, 5.0) if options.quick else (3, 15.0)
     tasks = int(4 * seconds * BUSY_PER_S)
     values: defaultdict[str, list[float]] = defaultdict(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for number in range(0 if why else rounds):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for number in range(0 if skip_reason else rounds):
             with running_cluster(directory / str(number), HANDLERS, kafka, workers=1, web=True) as running:
                 page = str(running.nodes[0]["web"])
                 time.sleep(SETTLED_S)
                 values["nobody_looks"].append(cores_of_page(running, seconds))
-                with looked_at(page):
+                with page_open(page):
                     time.sleep(SETTLED_S)
                     values["page_open"].append(cores_of_page(running, seconds))
                     fill_lane(running, kafka, tasks)
@@ -90,12 +90,12 @@ def main() -> None:
                     values["tasks_per_s"].append(ran / (time.monotonic() - began))
         shutil.rmtree(directory, ignore_errors=True)
     figures = {
-        "nobody_looks": figure(values["nobody_looks"], "cores", 0.01, at_most=True, why=why),
-        "page_open": figure(values["page_open"], "cores", why=why),
-        "page_open_busy": figure(values["page_open_busy"], "cores", 0.05, at_most=True, why=why),
-        "tasks_per_s": figure(values["tasks_per_s"], "/s", BUSY_PER_S, why=why),
+        "nobody_looks": figure(values["nobody_looks"], "cores", 0.01, at_most=True, skip_reason=skip_reason),
+        "page_open": figure(values["page_open"], "cores", skip_reason=skip_reason),
+        "page_open_busy": figure(values["page_open_busy"], "cores", 0.05, at_most=True, skip_reason=skip_reason),
+        "tasks_per_s": figure(values["tasks_per_s"], "/s", BUSY_PER_S, skip_reason=skip_reason),
     }
-    tell("page", rounds, figures, as_json=options.json)
+    print_report("page", rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

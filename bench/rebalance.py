@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench.harness.backlog import disk_and_broker
-from bench.harness.measurement import bench_options, figure, tell
-from bench.harness.open_loop import Sent, open_loop
-from bench.harness.running_cluster import FLOOD_HANDLERS, Running, running_cluster
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.open_loop import LoadResult, open_loop
+from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
 from bench.latency import THREADS, first_starts, load
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
@@ -28,7 +28,7 @@ from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 NODES, VOTERS = 4, 3
 RATE = 200
 WARM_S = 4.0
-BOUND_S = 30.0  # time for a node to stop, or to become ready
+NODE_TIMEOUT_S = 30.0  # time for a node to stop, or to become ready
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,12 +40,14 @@ class Plan:
 FULL, QUICK = Plan(rounds=5, watched_s=10.0), Plan(rounds=1, watched_s=8.0)
 
 
-def measure(running: Running, directory: Path, plan: Plan, values: Mapping[str, list[float]]) -> None:
-    moving, *stay = running.nodes  # a voter, because only voters own partitions
-    with Client(",".join(str(node["api"]) for node in stay)) as client:  # it must not lose the node that it submits to
+def measure(running: RunningCluster, directory: Path, plan: Plan, values: Mapping[str, list[float]]) -> None:
+    restarted, *others = running.nodes  # a voter, because only voters own partitions
+    with Client(
+        ",".join(str(node["api"]) for node in others)
+    ) as client:  # it must not lose the node that it submits to
         load(client, directory / "warm", RATE, WARM_S)
         file, seconds = directory / "moments", 3 * plan.watched_s
-        sent: list[Sent] = []
+        sent: list[LoadResult] = []
         # Consecutive keys would stay in one partition for over a second, and could miss the handover.
         blocks = [client.reserve(TASKS_TOGETHER) for _ in range(round(RATE * seconds) // TASKS_TOGETHER + 1)]
         keys = deque(key for row in zip(*blocks, strict=True) for key in row)
@@ -67,34 +69,41 @@ def measure(running: Running, directory: Path, plan: Plan, values: Mapping[str, 
         submitting.start()
         time.sleep(plan.watched_s)
         left_s = time.monotonic()
-        os.kill(int(moving["pid"]), signal.SIGTERM)
-        running.cluster.await_end(str(moving["name"]), timeout_s=BOUND_S)
+        os.kill(int(restarted["pid"]), signal.SIGTERM)
+        running.cluster.await_end(str(restarted["name"]), timeout_s=NODE_TIMEOUT_S)
         time.sleep(max(0.0, left_s + plan.watched_s - time.monotonic()))
         joined_s = time.monotonic()
-        running.cluster.start_node(str(moving["name"]))
-        submitting.join(seconds + BOUND_S)
+        running.cluster.start_node(str(restarted["name"]))
+        submitting.join(seconds + NODE_TIMEOUT_S)
     if not sent or sent[0].failed:
         raise RuntimeError(f"submits failed: {sent[0].why if sent else 'they did not end'}")
     periods = {"calm": (began_s, left_s), "leaves": (left_s, joined_s), "joins": (joined_s, float("inf"))}
     started = first_starts(file, sent[0].count)
     for name, (from_s, until_s) in periods.items():
-        waits_s = [at_s - asked_ns / 1e9 for asked_ns, at_s in started.items() if from_s <= asked_ns / 1e9 < until_s]
+        waits_s = [
+            at_s - submitted_ns / 1e9
+            for submitted_ns, at_s in started.items()
+            if from_s <= submitted_ns / 1e9 < until_s
+        ]
         values[f"longest_wait_ms_{name}"].append(max(waits_s) * 1000)
 
 
 def main() -> None:
     options = bench_options(__doc__).parse_args()
     plan, values = QUICK if options.quick else FULL, defaultdict[str, list[float]](list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for number in range(0 if why else plan.rounds):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for number in range(0 if skip_reason else plan.rounds):
             where = directory / str(number)
             with running_cluster(
                 where / "cluster", FLOOD_HANDLERS, kafka, nodes=NODES, workers=1, voters=VOTERS
             ) as running:
                 measure(running, where, plan, values)
     targets = {"longest_wait_ms_calm": None, "longest_wait_ms_leaves": 100.0, "longest_wait_ms_joins": 100.0}
-    figures = {name: figure(values[name], "ms", target, at_most=True, why=why) for name, target in targets.items()}
-    tell("rebalance", plan.rounds, figures, as_json=options.json)
+    figures = {
+        name: figure(values[name], "ms", target, at_most=True, skip_reason=skip_reason)
+        for name, target in targets.items()
+    }
+    print_report("rebalance", plan.rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

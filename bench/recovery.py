@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.handlers.guarantee_handlers import read_left
+from bench.handlers.guarantee_handlers import read_effects
 from bench.harness.backlog import bench_broker
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
 from quorate.cluster.local.audit import AuditResult, judge
@@ -31,8 +31,8 @@ NODES = 3
 TASKS = 2_000
 WARM_TASKS = 600
 SHARE_BEFORE = 1 / 3  # fraction of the tasks that run before the kill
-LOOK_EVERY_S = 0.005
-BEGUN_WITHIN_S = 30.0
+POLL_INTERVAL_S = 0.005
+STARTED_WITHIN_S = 30.0
 DONE_WITHIN_S = 60.0  # the same time that the peers were given
 FINAL = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED)
 HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
@@ -42,7 +42,7 @@ HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 class Recovery:
     """The result of one kill. `all_done_s` counts from the kill, and is None if it exceeded `DONE_WITHIN_S`."""
 
-    verdict: AuditResult
+    audit: AuditResult
     all_done_s: float | None
     done_before: int  # tasks that had run before the kill
 
@@ -67,45 +67,53 @@ def recover(kafka: str, directory: Path, handler: str, *, victim: int) -> Recove
         else:
             all_done_s, still_open = time.monotonic() - killed_at, set()
     return Recovery(
-        verdict=judge(submitted=keys, executed=set(keys) - still_open, effects=[key for key, _ in read_left(effects)]),
+        audit=judge(submitted=keys, executed=set(keys) - still_open, effects=[key for key, _ in read_effects(effects)]),
         all_done_s=all_done_s,
         done_before=done_before,
     )
 
 
 def await_runs(effects: Path, wanted: int) -> int:
-    deadline = time.monotonic() + BEGUN_WITHIN_S
-    while (seen := len(read_left(effects))) < wanted:
+    deadline = time.monotonic() + STARTED_WITHIN_S
+    while (count := len(read_effects(effects))) < wanted:
         if time.monotonic() > deadline:
-            raise RuntimeError(f"{seen} of {wanted} tasks had run after {BEGUN_WITHIN_S:g} s")
-        time.sleep(LOOK_EVERY_S)
-    return seen
+            raise RuntimeError(f"{count} of {wanted} tasks had run after {STARTED_WITHIN_S:g} s")
+        time.sleep(POLL_INTERVAL_S)
+    return count
 
 
-def lost(found: Recovery) -> int:
+def lost(recovery: Recovery) -> int:
     """Count the tasks that were not executed, or were executed without an effect."""
-    return found.verdict.lost + found.verdict.missing_effects
+    return recovery.audit.lost + recovery.audit.missing_effects
 
 
-def figures_of(rounds: Sequence[dict[str, Recovery]], why: str) -> dict[str, Any]:
-    """Return all figures. `why` explains those that were not measured."""
-    repeatable, once = ([one[name] for one in rounds if name in one] for name in HANDLERS)
+def figures_of(rounds: Sequence[dict[str, Recovery]], skip_reason: str) -> dict[str, Any]:
+    """Return all figures. `skip_reason` explains those that were not measured."""
+    at_least_once, exactly_once = ([one[name] for one in rounds if name in one] for name in HANDLERS)
     late = f"not all was done within {DONE_WITHIN_S:g} s"
 
-    def all_done(of: Sequence[Recovery], target: float | None = None) -> dict[str, Any]:
-        seconds = [one.all_done_s for one in of if one.all_done_s is not None]
-        whole = seconds if len(seconds) == len(of) else []  # a median of only the successful rounds would mislead
-        return figure(whole, "s", target, at_most=True, why=late if of else why)
+    def all_done(recoveries: Sequence[Recovery], target: float | None = None) -> dict[str, Any]:
+        seconds = [one.all_done_s for one in recoveries if one.all_done_s is not None]
+        complete = (
+            seconds if len(seconds) == len(recoveries) else []
+        )  # a median of only the successful rounds would mislead
+        return figure(complete, "s", target, at_most=True, skip_reason=late if recoveries else skip_reason)
 
     return {
-        "lost": figure([lost(one) for one in (*repeatable, *once)], "", 0, at_most=True, why=why),
-        "doubled_exactly_once": figure([one.verdict.doubled_effects for one in once], "", 0, at_most=True, why=why),
-        "repeated_at_least_once": figure(
-            [one.verdict.doubled_effects for one in repeatable], "", 100, at_most=True, why=why
+        "lost": figure(
+            [lost(one) for one in (*at_least_once, *exactly_once)], "", 0, at_most=True, skip_reason=skip_reason
         ),
-        "all_done_s": all_done(repeatable, 3.0),
-        "all_done_s_exactly_once": all_done(once, 3.0),
-        "done_before_the_kill": figure([one.done_before for one in (*repeatable, *once)], "", why=why),
+        "doubled_exactly_once": figure(
+            [one.audit.doubled_effects for one in exactly_once], "", 0, at_most=True, skip_reason=skip_reason
+        ),
+        "repeated_at_least_once": figure(
+            [one.audit.doubled_effects for one in at_least_once], "", 100, at_most=True, skip_reason=skip_reason
+        ),
+        "all_done_s": all_done(at_least_once, 3.0),
+        "all_done_s_exactly_once": all_done(exactly_once, 3.0),
+        "done_before_the_kill": figure(
+            [one.done_before for one in (*at_least_once, *exactly_once)], "", skip_reason=skip_reason
+        ),
     }
 
 
@@ -114,7 +122,7 @@ def main() -> None:
     parser.add_argument("--only", choices=tuple(HANDLERS), help="one of the two guarantees")
     options = parser.parse_args()
     rounds: list[dict[str, Recovery]] = []
-    runs, why = (1 if options.quick else 3), f"only {options.only} was asked for" if options.only else ""
+    runs, skip_reason = (1 if options.quick else 3), f"only {options.only} was asked for" if options.only else ""
     directory = disk_directory(options.directory)
     try:
         for run in range(runs):
@@ -125,10 +133,10 @@ def main() -> None:
                 with bench_broker(options.directory) as kafka:
                     rounds[-1][name] = recover(kafka, directory / f"{name}-{run}", handler, victim=run % NODES)
     except BrokerError as error:
-        rounds, why = [], f"no broker: {error}"
+        rounds, skip_reason = [], f"no broker: {error}"
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    tell("recovery", runs, figures_of(rounds, why), as_json=options.json)
+    print_report("recovery", runs, figures_of(rounds, skip_reason), as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from bench.cost import Spent
+from bench.cost import ResourceUsage
 from bench.harness.callers import percentile
 from bench.harness.compilers import CompilerMissing, compiled_c, compiled_java
-from bench.harness.measurement import bench_options, figure, tell
-from bench.workloads.alone import Alone, alone
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.workloads.alone import StandaloneExecutor, standalone_executor
 from bench.workloads.drain import with_children
 from bench.workloads.remote import grpc_worker, http_service
 from quorate.executor import Form, Lane, Source
@@ -55,13 +55,13 @@ class Kind:
     number of tasks for slow runners.
     """
 
-    start: Callable[[], AbstractContextManager[Alone]]
+    start: Callable[[], AbstractContextManager[StandaloneExecutor]]
     target: float
     share: float = 1.0
 
 
-def _local(lane: Lane, source: Callable[[], Source]) -> Callable[[], AbstractContextManager[Alone]]:
-    return lambda: alone(lane, source(), workers=WORKERS)
+def _local(lane: Lane, source: Callable[[], Source]) -> Callable[[], AbstractContextManager[StandaloneExecutor]]:
+    return lambda: standalone_executor(lane, source(), workers=WORKERS)
 
 
 KINDS = {
@@ -89,23 +89,23 @@ Values = defaultdict[str, list[float]]
 
 def measure(name: str, plan: Plan, values: Values) -> None:
     """Measure one round of one kind of runner."""
-    with KINDS[name].start() as started:
+    with KINDS[name].start() as standalone:
         share = KINDS[name].share
-        started.tasks_per_s(int(WARM_TASKS * share))
-        values[f"{name}_per_s"].append(started.tasks_per_s(int(plan.tasks * share)))
-        waits_s = started.waits_s(plan.singles)
+        standalone.tasks_per_s(int(WARM_TASKS * share))
+        values[f"{name}_per_s"].append(standalone.tasks_per_s(int(plan.tasks * share)))
+        waits_s = standalone.waits_s(plan.singles)
     for percent in (50, 99):
         values[f"{name}_p{percent}_us"].append(percentile(waits_s, percent) * 1e6)
 
 
 def show_threads(name: str, plan: Plan) -> None:
     """Print the CPU time per task of each thread: by name in this process, and by ID in the runners."""
-    with KINDS[name].start() as started:
+    with KINDS[name].start() as standalone:
         count = int(plan.tasks * KINDS[name].share)
-        started.tasks_per_s(int(WARM_TASKS * KINDS[name].share))
-        before = Spent.now(with_children([os.getpid()]))
-        tasks_per_s = started.tasks_per_s(count)
-        after = Spent.now(with_children([os.getpid()]))
+        standalone.tasks_per_s(int(WARM_TASKS * KINDS[name].share))
+        before = ResourceUsage.now(with_children([os.getpid()]))
+        tasks_per_s = standalone.tasks_per_s(count)
+        after = ResourceUsage.now(with_children([os.getpid()]))
         names = {(os.getpid(), thread.native_id): thread.name for thread in threading.enumerate()}
     print(f"{name}: {1e6 / tasks_per_s:.1f} us a task")
     used_us = {thread: (ns - before.cpu_ns.get(thread, 0)) / 1e3 / count for thread, ns in after.cpu_ns.items()}
@@ -117,28 +117,28 @@ def show_threads(name: str, plan: Plan) -> None:
 
 def main() -> None:
     parser = bench_options(__doc__)
-    parser.add_argument("--only", choices=KINDS, action="append", help="this kind; may be given again")
-    parser.add_argument(
-        "--threads", action="store_true", help="shows whose processor time a task takes, once for each kind"
-    )
+    parser.add_argument("--only", choices=KINDS, action="append", help="measure only this kind; repeatable")
+    parser.add_argument("--threads", action="store_true", help="break the CPU time down by thread for each kind")
     options = parser.parse_args()
     plan = QUICK if options.quick else FULL
     for name in (options.only or KINDS) if options.threads else ():
         show_threads(name, plan)
-    values, why = Values(list), dict[str, str]()
+    values, skip_reason = Values(list), dict[str, str]()
     for _ in range(plan.rounds):
         for name in options.only or KINDS:
             try:
                 measure(name, plan, values)
             except CompilerMissing as missing:
-                why[name] = str(missing)
+                skip_reason[name] = str(missing)
     figures = {}
     for name in options.only or KINDS:
-        figures[f"{name}_per_s"] = figure(values[f"{name}_per_s"], "1/s", KINDS[name].target, why=why.get(name, ""))
+        figures[f"{name}_per_s"] = figure(
+            values[f"{name}_per_s"], "1/s", KINDS[name].target, skip_reason=skip_reason.get(name, "")
+        )
         for percent in (50, 99):
             each = f"{name}_p{percent}_us"
-            figures[each] = figure(values[each], "us", why=why.get(name, ""))
-    tell("runners", plan.rounds, figures, as_json=options.json)
+            figures[each] = figure(values[each], "us", skip_reason=skip_reason.get(name, ""))
+    print_report("runners", plan.rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -18,24 +18,24 @@ from typing import Any
 import psutil
 from confluent_kafka.admin import AdminClient
 
-from bench.cost import THREADS, Spent, cost_of_task, show_threads
+from bench.cost import THREADS, ResourceUsage, cost_of_task, show_threads
 from bench.harness.backlog import HANDLER, disk_and_broker
 from bench.harness.big_ledger import big_ledger, put_on_disk
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS, with_children
 
 RATE = 200
 WARM_S = 3.0
 TURNS, TURN_S = 5, 2.0
-AT_ONCE = 10_000
+TASKS_PER_CALL = 10_000
 HOUR_S = 3_600.0
 VOTERS = 3
 METADATA_WITHIN_S = 20.0
-TAKES_TEXT = "swallow"
+TEXT_HANDLER = "swallow"
 EXECUTED_KEYS = 10**8
-OF_NODES = "quorate"  # the cluster name in the ledger of a regular node
+NODE_CLUSTER_NAME = "quorate"  # the cluster name in the ledger of a regular node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,22 +52,22 @@ QUICK = Size(rounds=1, seconds=5.0, nodes=(3, 6, 12), waiting=100_000)
 
 def cores(pids: Sequence[int], seconds: float) -> dict[int, float]:
     """Return how many cores each node and its workers use over `seconds`."""
-    families = {pid: with_children([pid]) for pid in pids}
-    before, began = {pid: cpu_s(family) for pid, family in families.items()}, time.monotonic()
+    process_trees = {pid: with_children([pid]) for pid in pids}
+    before, began = {pid: cpu_s(tree) for pid, tree in process_trees.items()}, time.monotonic()
     time.sleep(seconds)
     span_s = time.monotonic() - began
-    return {pid: (cpu_s(family) - before[pid]) / span_s for pid, family in families.items()}
+    return {pid: (cpu_s(tree) - before[pid]) / span_s for pid, tree in process_trees.items()}
 
 
 def cpu_s(processes: Sequence[psutil.Process]) -> float:
-    return sum(Spent.now(processes).cpu_ns.values()) / 1e9
+    return sum(ResourceUsage.now(processes).cpu_ns.values()) / 1e9
 
 
-def leader_of(running: Running) -> int:
+def leader_of(running: RunningCluster) -> int:
     return next(view.pid for view in running.client.nodes() if view.is_leader)
 
 
-def measure_footprint(running: Running, kafka: str, values: dict[str, list[float]]) -> None:
+def measure_footprint(running: RunningCluster, kafka: str, values: dict[str, list[float]]) -> None:
     """Count the cluster's partitions, and the most Kafka connections and threads that any of its nodes has."""
     metadata = AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=METADATA_WITHIN_S)
     topics = [topic for name, topic in metadata.topics.items() if name.startswith(f"{running.prefix}.")]
@@ -87,47 +87,47 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
             client = running.client
             open_loop(lambda _due, to=client: to.submit(HANDLER), per_s=RATE, seconds=WARM_S, threads=THREADS)
             leader, pids = leader_of(running), [int(node["pid"]) for node in running.nodes]
-            at_rest = cores(pids, size.seconds)
-            values[f"idle_cores_{nodes}_nodes"].append(sum(at_rest.values()))
-            values[f"idle_cores_of_leader_{nodes}_nodes"].append(at_rest[leader])
+            idle_cores = cores(pids, size.seconds)
+            values[f"idle_cores_{nodes}_nodes"].append(sum(idle_cores.values()))
+            values[f"idle_cores_of_leader_{nodes}_nodes"].append(idle_cores[leader])
             cost = cost_of_task(running, RATE, size.seconds)
             costs[nodes] = cost.cpu_us
             if shows_threads:
                 print(f"{nodes} nodes: {cost.cpu_us:.0f} us")
                 show_threads(running, cost)
-            of_leader_us = sum(of_thread_us for (pid, _), of_thread_us in cost.by_thread_us.items() if pid == leader)
-            values[f"cpu_us_of_leader_{nodes}_nodes"].append(of_leader_us)
+            leader_us = sum(thread_us for (pid, _), thread_us in cost.by_thread_us.items() if pid == leader)
+            values[f"cpu_us_of_leader_{nodes}_nodes"].append(leader_us)
             if nodes == size.nodes[0]:
                 measure_footprint(running, kafka, values)
-                for _ in range(0, size.waiting, AT_ONCE):
-                    client.submit_many(HANDLER, [()] * AT_ONCE, delay_s=HOUR_S)
-                waited = cost_of_task(running, RATE, size.seconds).cpu_us
-                values["cpu_ratio_beside_waiting"].append(waited / costs[nodes])
+                for _ in range(0, size.waiting, TASKS_PER_CALL):
+                    client.submit_many(HANDLER, [()] * TASKS_PER_CALL, delay_s=HOUR_S)
+                with_waiting_us = cost_of_task(running, RATE, size.seconds).cpu_us
+                values["cpu_ratio_beside_waiting"].append(with_waiting_us / costs[nodes])
     few, *_, many = size.nodes
     values[f"cpu_ratio_{many}_to_{few}_nodes"].append(costs[many] / costs[few])
 
 
-def measure_alone(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
+def measure_single_nodes(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
     """Compare the cost of small tasks on a new ledger with that of large tasks, and of a ledger with many keys.
 
     The cases alternate in short turns, because a shared machine's speed varies more within a minute than they differ.
     """
 
-    def cost_us(running: Running, text: str) -> float:
-        return cost_of_task(running, RATE, TURN_S, handler=TAKES_TEXT, arguments=(text,)).cpu_us
+    def cost_us(running: RunningCluster, text: str) -> float:
+        return cost_of_task(running, RATE, TURN_S, handler=TEXT_HANDLER, arguments=(text,)).cpu_us
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
         (node,) = nodes
         ledger = Path(node["data_dir"]) / "ledger"
         sections = big_ledger(dense=EXECUTED_KEYS)
-        put_on_disk(sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=OF_NODES)
+        put_on_disk(sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=NODE_CLUSTER_NAME)
 
     with (
         running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as new,
         running_cluster(directory / "old", HANDLERS, kafka, nodes=1, workers=1, prepare=prepare) as old,
     ):
         for client in (new.client, old.client):
-            open_loop(lambda _due, to=client: to.submit(TAKES_TEXT, "x"), per_s=RATE, seconds=WARM_S, threads=THREADS)
+            open_loop(lambda _due, to=client: to.submit(TEXT_HANDLER, "x"), per_s=RATE, seconds=WARM_S, threads=THREADS)
         for _ in range(TURNS):
             old_us, plain_us, large_us = cost_us(old, "x"), cost_us(new, "x"), cost_us(new, "x" * 10_000)
             values["cpu_ratio_after_1e8_keys"].append(old_us / plain_us)
@@ -136,15 +136,17 @@ def measure_alone(directory: Path, kafka: str, values: dict[str, list[float]]) -
 
 def main() -> None:
     parser = bench_options(__doc__)
-    parser.add_argument("--threads", action="store_true", help="shows whose time a task takes in each size of cluster")
+    parser.add_argument(
+        "--threads", action="store_true", help="break the CPU time down by thread for each cluster size"
+    )
     options = parser.parse_args()
     size = QUICK if options.quick else FULL
     few, *_, many = size.nodes
     values: defaultdict[str, list[float]] = defaultdict(list)
-    with disk_and_broker(options.directory) as (directory, kafka, why):
-        for number in range(0 if why else size.rounds):
+    with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
+        for number in range(0 if skip_reason else size.rounds):
             measure(directory / f"scale-{number}", kafka, size, values, shows_threads=options.threads)
-            measure_alone(directory / f"alone-{number}", kafka, values)
+            measure_single_nodes(directory / f"alone-{number}", kafka, values)
     targets: dict[str, tuple[str, float | None]] = {
         f"idle_cores_{few}_nodes": ("cores", 0.05),
         "partitions": ("", 60),
@@ -159,9 +161,10 @@ def main() -> None:
         **{f"cpu_us_of_leader_{nodes}_nodes": ("us", None) for nodes in size.nodes},
     }
     figures = {
-        name: figure(values[name], unit, target, at_most=True, why=why) for name, (unit, target) in targets.items()
+        name: figure(values[name], unit, target, at_most=True, skip_reason=skip_reason)
+        for name, (unit, target) in targets.items()
     }
-    tell("scale", size.rounds, figures, as_json=options.json)
+    print_report("scale", size.rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -23,10 +23,10 @@ from pathlib import Path
 import psutil
 
 from bench.harness.backlog import HANDLER, bench_broker, fresh_prefix
-from bench.harness.measurement import bench_options, figure, tell
+from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
-from bench.harness.running_cluster import Running, running_cluster
-from bench.workloads.drain import HANDLERS, LANE, processor_s, with_children
+from bench.harness.running_cluster import RunningCluster, running_cluster
+from bench.workloads.drain import HANDLERS, LANE, cpu_seconds, with_children
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports
@@ -39,11 +39,13 @@ EMBEDDED_TASKS = 5_000  # per call, so that acknowledgments arrive while the res
 TIMEOUT_S = 30.0
 CALLERS = 64
 QUIET_S = 1.0  # pause before single submits, for earlier tasks to be marked and committed
-BETWEEN_S = 0.005
+PAUSE_S = 0.005
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
+    """The size of a run: `many` tasks in batches, `ones` submitted singly, and `callers_s` of concurrent callers."""
+
     rounds: int
     many: int
     ones: int
@@ -55,7 +57,7 @@ QUICK = Size(rounds=3, many=40_000, ones=200, callers_s=4.0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ones:
+class SingleSubmits:
     """The result of single submits. `cpu_us` is the CPU time per task of the callers, the nodes and the broker."""
 
     per_s: float
@@ -64,10 +66,12 @@ class Ones:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Round:
+    """The results of one round. `one_ms` holds the latency of each single submit to the idle cluster."""
+
     api_per_s: float
     api_running_per_s: float
     embedded_per_s: float
-    ones: Ones
+    ones: SingleSubmits
     one_ms: tuple[float, ...]
 
 
@@ -78,17 +82,17 @@ def many_per_s(client: Client, count: int) -> float:
     return count / (time.perf_counter() - started)
 
 
-def one_ms(client: Client, count: int) -> tuple[float, ...]:
+def submit_latencies_ms(client: Client, count: int) -> tuple[float, ...]:
     waits = []
     for _ in range(count):
         started = time.perf_counter()
         client.submit(HANDLER)
         waits.append((time.perf_counter() - started) * 1e3)
-        time.sleep(BETWEEN_S)
+        time.sleep(PAUSE_S)
     return tuple(waits)
 
 
-def ones(nodes: Running, seconds: float) -> Ones:
+def measure_single_submits(nodes: RunningCluster, seconds: float) -> SingleSubmits:
     """Measure concurrent callers that submit one task at a time, until all their tasks have been executed."""
     before, used_s = executed(nodes.client), cpu_s(nodes)
     began = time.monotonic()
@@ -108,16 +112,18 @@ def ones(nodes: Running, seconds: float) -> Ones:
     while executed(nodes.client) < before + count:
         if time.monotonic() > began + seconds + TIMEOUT_S:
             raise RuntimeError(f"not all of {count} tasks had run after {TIMEOUT_S:g} s")
-        time.sleep(BETWEEN_S)
+        time.sleep(PAUSE_S)
     per_s = count / (time.monotonic() - began)
-    return Ones(per_s=per_s, cpu_us={who: (now_s - used_s[who]) / count * 1e6 for who, now_s in cpu_s(nodes).items()})
+    return SingleSubmits(
+        per_s=per_s, cpu_us={party: (now_s - used_s[party]) / count * 1e6 for party, now_s in cpu_s(nodes).items()}
+    )
 
 
-def cpu_s(nodes: Running) -> dict[str, float]:
+def cpu_s(nodes: RunningCluster) -> dict[str, float]:
     """Return the CPU time used so far. A broker that this program did not start is not counted."""
-    own, of_nodes = psutil.Process(), with_children([int(node["pid"]) for node in nodes.nodes])
-    broker = [each for each in own.children() if each not in of_nodes]
-    return {"callers": processor_s([own]), "nodes": processor_s(of_nodes), "broker": processor_s(broker)}
+    this_process, node_processes = psutil.Process(), with_children([int(node["pid"]) for node in nodes.nodes])
+    broker = [each for each in this_process.children() if each not in node_processes]
+    return {"callers": cpu_seconds([this_process]), "nodes": cpu_seconds(node_processes), "broker": cpu_seconds(broker)}
 
 
 def executed(client: Client) -> int:
@@ -128,7 +134,7 @@ def embedded_per_s(node: Node, count: int) -> float:
     tasks = [NewTask(handler=HANDLER, arguments=encode_arguments((), {}))] * EMBEDDED_TASKS
     started = time.perf_counter()
     for _ in range(count // EMBEDDED_TASKS):
-        failed = [one for one in node.submit(tasks, timeout_s=TIMEOUT_S) if one.error is not None]
+        failed = [answer for answer in node.submit(tasks, timeout_s=TIMEOUT_S) if answer.error is not None]
         if failed:
             raise RuntimeError(f"{len(failed)} of {len(tasks)} were not stored: {failed[0].error}")
     return count / (time.perf_counter() - started)
@@ -151,7 +157,7 @@ def embedded_node(kafka: str, directory: Path) -> Iterator[Node]:
     node.start()
     try:
         while not node.view().ready:
-            time.sleep(BETWEEN_S)
+            time.sleep(PAUSE_S)
         yield node
     finally:
         node.stop(0.0)
@@ -161,7 +167,7 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
     with running_cluster(directory / "nodes", HANDLERS, kafka, workers=1) as nodes:
         client = nodes.client
         time.sleep(QUIET_S)
-        waits = one_ms(client, size.ones)
+        waits = submit_latencies_ms(client, size.ones)
         client.pause(f"lane:{LANE}")
         many_per_s(client, 1000)  # warm-up: key blocks grow gradually, and the first calls wait for them
         api = many_per_s(client, size.many)
@@ -169,12 +175,12 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
         running = many_per_s(client, size.many)
         while any(lane.tasks for lane in client.lanes()[0].backlog):
             time.sleep(QUIET_S)
-        found = ones(nodes, size.callers_s)
+        single_submits = measure_single_submits(nodes, size.callers_s)
     with embedded_node(kafka, directory / "embedded") as node:
         node.change_limit("pause", f"lane:{LANE}", None, who="bench", timeout_s=TIMEOUT_S)
         embedded_per_s(node, EMBEDDED_TASKS)
         embedded = embedded_per_s(node, 2 * size.many)
-    return Round(api_per_s=api, api_running_per_s=running, embedded_per_s=embedded, ones=found, one_ms=waits)
+    return Round(api_per_s=api, api_running_per_s=running, embedded_per_s=embedded, ones=single_submits, one_ms=waits)
 
 
 def main() -> None:
@@ -186,20 +192,20 @@ def main() -> None:
             rounds = [measure(kafka, directory / str(number), size) for number in range(size.rounds)]
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    percentiles = [statistics.quantiles(one.one_ms, n=100) for one in rounds]
+    percentiles = [statistics.quantiles(result.one_ms, n=100) for result in rounds]
     figures = {
-        "submit_many_per_s_api": figure([one.api_per_s for one in rounds], "1/s", 60_000),
-        "submit_many_per_s_embedded": figure([one.embedded_per_s for one in rounds], "1/s", 120_000),
-        "submit_ones_per_s_64": figure([one.ones.per_s for one in rounds], "1/s", 5_000),
+        "submit_many_per_s_api": figure([result.api_per_s for result in rounds], "1/s", 60_000),
+        "submit_many_per_s_embedded": figure([result.embedded_per_s for result in rounds], "1/s", 120_000),
+        "submit_ones_per_s_64": figure([result.ones.per_s for result in rounds], "1/s", 5_000),
         **{
-            f"submit_ones_cpu_us_{who}": figure([one.ones.cpu_us[who] for one in rounds], "us")
-            for who in rounds[0].ones.cpu_us
+            f"submit_ones_cpu_us_{party}": figure([result.ones.cpu_us[party] for result in rounds], "us")
+            for party in rounds[0].ones.cpu_us
         },
         "submit_one_p50_ms": figure([each[49] for each in percentiles], "ms", 3, at_most=True),
         "submit_one_p99_ms": figure([each[98] for each in percentiles], "ms", 6, at_most=True),
-        "submit_many_per_s_api_running": figure([one.api_running_per_s for one in rounds], "1/s"),
+        "submit_many_per_s_api_running": figure([result.api_running_per_s for result in rounds], "1/s"),
     }
-    tell("submit", size.rounds, figures, as_json=options.json)
+    print_report("submit", size.rounds, figures, as_json=options.json)
 
 
 if __name__ == "__main__":

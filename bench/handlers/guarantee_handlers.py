@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from bench.handlers.work import burn, note_start
-from bench.harness.moments import Event, note, read_moments
+from bench.harness.moments import Event, read_events, record_event
 from quorate.executor import Context, checks, handler
 
 CHECK_S = 0.001
@@ -20,18 +20,18 @@ FOREVER_S = 3_600.0
 SETTLE_S = 0.5  # time for the last write of a killed process to reach the file
 
 
-def leave(file: str, key: int) -> None:
-    note(file, Event.RAN, key)
+def record_effect(file: str, key: int) -> None:
+    record_event(file, Event.RAN, key)
 
 
-def read_left(file: Path) -> list[tuple[int, float]]:
+def read_effects(file: Path) -> list[tuple[int, float]]:
     """Return (key, monotonic seconds) for each effect, in the order of writing."""
-    return [(moment.number, moment.at_ns / 1e9) for moment in read_moments(file)]
+    return [(record.number, record.at_ns / 1e9) for record in read_events(file)]
 
 
 @handler(lane="cpu-short")
 def leave_run(file: str, context: Context) -> None:
-    leave(file, context.key)
+    record_effect(file, context.key)
 
 
 def _never_happened() -> bool:
@@ -58,15 +58,15 @@ def start_once(submitted_ns: int, file: str) -> None:
     note_start(submitted_ns, file)
 
 
-def _has_passed(gate: str, asked: str, context: Context) -> bool:
+def _record_check(gate: str, checks_file: str, context: Context) -> bool:
     """Record the time of this check, take 1 ms, and report that the effect has not happened."""
-    leave(asked, context.key)
+    record_effect(checks_file, context.key)
     time.sleep(CHECK_S)
     return False
 
 
-@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(_has_passed, is_fencing=True))
-async def held_at_gate(gate: str, asked: str) -> None:
+@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(_record_check, is_fencing=True))
+async def held_at_gate(gate: str, checks_file: str) -> None:
     """Hold a claim until the node dies, unless the file `gate` exists when the task starts."""
     if not os.path.exists(gate):
         await asyncio.sleep(FOREVER_S)
@@ -74,11 +74,11 @@ async def held_at_gate(gate: str, asked: str) -> None:
 
 def _work(file: str, key: int) -> None:
     burn(WORK_S)
-    leave(file, key)
+    record_effect(file, key)
 
 
-def _is_left(file: str, context: Context) -> bool:
-    return any(key == context.key for key, _ in read_left(Path(file)))
+def _has_effect(file: str, context: Context) -> bool:
+    return any(key == context.key for key, _ in read_effects(Path(file)))
 
 
 @handler(lane="cpu-short")
@@ -86,6 +86,6 @@ def work_repeatable(file: str, context: Context) -> None:
     _work(file, context.key)
 
 
-@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_is_left, settle_s=SETTLE_S))
+@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_has_effect, settle_s=SETTLE_S))
 def work_once(file: str, context: Context) -> None:
     _work(file, context.key)

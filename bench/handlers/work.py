@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 
-from bench.harness.moments import Event, note
+from bench.harness.moments import Event, record_event
 
 LONG_S = 1.0
 RELEASE_EVERY_S = 0.05
@@ -13,24 +13,24 @@ FAIRNESS_TASK_S = 0.5
 
 
 def note_start(submitted_ns: int, file: str) -> None:
-    note(file, Event.SHORT_STARTED, submitted_ns)
+    record_event(file, Event.SHORT_STARTED, submitted_ns)
 
 
 def note_due(due_ms: int, file: str) -> None:
     now_ns = time.time_ns()
-    note(file, Event.SHORT_STARTED, due_ms * 1_000_000, now_ns)
+    record_event(file, Event.SHORT_STARTED, due_ms * 1_000_000, now_ns)
 
 
 def sleep_long(number: int, file: str) -> None:
-    note(file, Event.LONG_STARTED, number)
+    record_event(file, Event.LONG_STARTED, number)
     time.sleep(LONG_S)
-    note(file, Event.LONG_ENDED, number)
+    record_event(file, Event.LONG_ENDED, number)
 
 
 def burn_long(number: int, file: str) -> None:
-    note(file, Event.LONG_STARTED, number)
+    record_event(file, Event.LONG_STARTED, number)
     burn(LONG_S)
-    note(file, Event.LONG_ENDED, number)
+    record_event(file, Event.LONG_ENDED, number)
 
 
 def burn(cpu_s: float) -> None:

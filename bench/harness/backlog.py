@@ -33,9 +33,9 @@ FILL_WITHIN_S = 60.0
 @contextlib.contextmanager
 def bench_broker(where: Path | None) -> Iterator[str]:
     """Yield the address in $QUORATE_KAFKA, or that of a temporary broker whose files are on a disk."""
-    named = os.environ.get("QUORATE_KAFKA")
-    if named:
-        yield named
+    address = os.environ.get("QUORATE_KAFKA")
+    if address:
+        yield address
         return
     directory = disk_directory(where)
     broker = DevBroker(directory / "broker")
@@ -48,15 +48,18 @@ def bench_broker(where: Path | None) -> Iterator[str]:
 
 @contextlib.contextmanager
 def disk_and_broker(where: Path | None) -> Iterator[tuple[Path, str, str]]:
-    """Yield a temporary directory, a broker's address and an error. Without a broker, the address is empty."""
+    """Yield a temporary directory, a broker's address, and a reason to skip the benchmark.
+
+    The reason is empty if there is a broker. Otherwise the address is empty.
+    """
     directory = disk_directory(where)
-    with contextlib.ExitStack() as ended:
-        ended.callback(shutil.rmtree, directory, ignore_errors=True)
+    with contextlib.ExitStack() as stack:
+        stack.callback(shutil.rmtree, directory, ignore_errors=True)
         try:
-            kafka, why = ended.enter_context(bench_broker(where)), ""
+            kafka, skip_reason = stack.enter_context(bench_broker(where)), ""
         except BrokerError as error:
-            kafka, why = "", f"no broker: {error}"
-        yield directory, kafka, why
+            kafka, skip_reason = "", f"no broker: {error}"
+        yield directory, kafka, skip_reason
 
 
 def fresh_prefix() -> str:

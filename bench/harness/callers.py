@@ -16,7 +16,7 @@ END_WITHIN_S = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answered:
+class CallResults:
     """The result of one load. `latencies_s` is sorted; `longest_gap_s` is the longest time between responses."""
 
     elapsed_s: float
@@ -25,9 +25,11 @@ class Answered:
     failed: int
 
     @classmethod
-    def of(cls, elapsed_s: float, moments: Iterable[float], latencies_s: Iterable[float], failed: int) -> Answered:
-        """Build the result. `moments` are the times of the responses, in any order."""
-        gaps = (later - earlier for earlier, later in pairwise(sorted(moments)))
+    def of(
+        cls, elapsed_s: float, response_times: Iterable[float], latencies_s: Iterable[float], failed: int
+    ) -> CallResults:
+        """Build the result. `response_times` are the times of the responses, in any order."""
+        gaps = (later - earlier for earlier, later in pairwise(sorted(response_times)))
         return cls(
             elapsed_s=elapsed_s,
             latencies_s=sorted(latencies_s),
@@ -51,7 +53,7 @@ def percentile(ordered: list[float], percent: float) -> float:
     return ordered[min(len(ordered) - 1, int(len(ordered) * percent / 100))]
 
 
-def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> Answered:
+def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> CallResults:
     """Repeat `call` in each of `threads` threads for `seconds`, at least once. An exception counts as a failure."""
     ends = [array("d") for _ in range(threads)]
     latencies = [array("d") for _ in range(threads)]
@@ -59,7 +61,7 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
     start = threading.Barrier(threads + 1)
 
     def run(number: int) -> None:
-        mine, took = ends[number], latencies[number]
+        own_ends, own_latencies = ends[number], latencies[number]
         start.wait()
         now = time.perf_counter()
         until = now + seconds
@@ -72,28 +74,28 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
                 now = time.perf_counter()
             else:
                 now = time.perf_counter()
-                mine.append(now)
-                took.append(now - began)
+                own_ends.append(now)
+                own_latencies.append(now - began)
             if now >= until:
                 return
 
-    runners = [
+    callers = [
         threading.Thread(target=run, args=(number,), name=f"caller-{number}", daemon=True) for number in range(threads)
     ]
-    for runner in runners:
-        runner.start()
+    for caller in callers:
+        caller.start()
     start.wait()
     began = time.perf_counter()
-    for runner in runners:
-        runner.join(seconds + END_WITHIN_S)
+    for caller in callers:
+        caller.join(seconds + END_WITHIN_S)
     elapsed_s = time.perf_counter() - began
-    return Answered.of(elapsed_s, chain(*ends), chain(*latencies), sum(failed))
+    return CallResults.of(elapsed_s, chain(*ends), chain(*latencies), sum(failed))
 
 
-def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> Answered:
+def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> CallResults:
     """Keep `window` calls in flight from one thread for `seconds`."""
     latencies: list[float] = []
-    moments: list[float] = []
+    response_times: list[float] = []
     failed = 0
     began = time.perf_counter()
     until = began + seconds
@@ -108,8 +110,8 @@ def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) ->
         for future in done:
             if future.exception() is None:
                 latencies.append(now - sent_at[future])
-                moments.append(now)
+                response_times.append(now)
             else:
                 failed += 1
             del sent_at[future]
-    return Answered.of(time.perf_counter() - began, moments, latencies, failed)
+    return CallResults.of(time.perf_counter() - began, response_times, latencies, failed)

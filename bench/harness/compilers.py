@@ -34,12 +34,12 @@ def compiled_c(source: Path, *libraries: str) -> Source:
     if shutil.which("cc") is None:
         raise CompilerMissing("no cc: install a C compiler")
     library = Path(tempfile.mkdtemp(prefix="quorate-c-")) / f"{source.stem}.so"
-    place = native.HEADER.parent
-    _run("cc", *STRICT_C, "-O2", "-shared", "-fPIC", "-I", place, "-o", library, source, *libraries)
+    include_directory = native.HEADER.parent
+    _run("cc", *STRICT_C, "-O2", "-shared", "-fPIC", "-I", include_directory, "-o", library, source, *libraries)
     return of_libraries([str(library)])
 
 
 def _run(*command: object) -> None:
-    done = subprocess.run(list(map(str, command)), capture_output=True, text=True, timeout=COMPILE_S, check=False)
-    if done.returncode != 0:
-        raise RuntimeError(f"{command[0]} failed:\n{done.stdout}{done.stderr}")
+    process = subprocess.run(list(map(str, command)), capture_output=True, text=True, timeout=COMPILE_S, check=False)
+    if process.returncode != 0:
+        raise RuntimeError(f"{command[0]} failed:\n{process.stdout}{process.stderr}")

@@ -29,11 +29,11 @@ class Node:
     def __init__(self, service: KeyService) -> None:
         self._service = service
         self._probing = threading.Event()
-        self._answers: list[tuple[float, float]] = []  # request and response time of each probe
+        self._probe_times: list[tuple[float, float]] = []  # request and response time of each probe
 
-    def obey(self, command: dict[str, Any]) -> dict[str, Any]:
-        do: Callable[..., dict[str, Any]] = getattr(self, command.pop("do"))
-        return do(**command)
+    def dispatch(self, command: dict[str, Any]) -> dict[str, Any]:
+        method: Callable[..., dict[str, Any]] = getattr(self, command.pop("do"))
+        return method(**command)
 
     def ready(self) -> dict[str, Any]:
         self._service.wait_ready(READY_WITHIN_S)
@@ -70,33 +70,33 @@ class Node:
 
     def probe(self) -> dict[str, Any]:
         """Start requesting a claim every `PROBE_EVERY_S`, without waiting for responses."""
-        self._answers = []
+        self._probe_times = []
         self._probing.set()
         threading.Thread(
-            target=self._probe, args=(self._block().start, self._answers), name="probes", daemon=True
+            target=self._probe, args=(self._block().start, self._probe_times), name="probes", daemon=True
         ).start()
         return {}
 
     def probed(self, since: float) -> dict[str, Any]:
         """Report the monotonic time of the first response to a probe sent after `since`, or None if there is none."""
-        answered = [at for asked, at in list(self._answers) if asked >= since]
+        answered = [at for requested_at, at in list(self._probe_times) if requested_at >= since]
         return {"answered_at": min(answered, default=None)}
 
     def probe_end(self) -> dict[str, Any]:
         self._probing.clear()
         return {}
 
-    def _probe(self, first_key: int, answers: list[tuple[float, float]]) -> None:
+    def _probe(self, first_key: int, probe_times: list[tuple[float, float]]) -> None:
         for key in itertools.count(first_key):
             if not self._probing.is_set():
                 return
-            asked = time.monotonic()
+            requested_at = time.monotonic()
 
-            def note(future: Future[Any], asked: float = asked) -> None:
+            def record(future: Future[Any], requested_at: float = requested_at) -> None:
                 if future.exception() is None:
-                    answers.append((asked, time.monotonic()))
+                    probe_times.append((requested_at, time.monotonic()))
 
-            self._service.claim_future([(key, 0)], timeout_s=CALL_TIMEOUT_S).add_done_callback(note)
+            self._service.claim_future([(key, 0)], timeout_s=CALL_TIMEOUT_S).add_done_callback(record)
             time.sleep(PROBE_EVERY_S)
 
     def _block(self) -> range:
@@ -104,10 +104,10 @@ class Node:
 
     def _batches(self, interleaved: bool) -> Iterator[list[int]]:
         """Yield batches of keys forever. Like a node, reserve the next block while the current one is in use."""
-        following = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
+        next_block = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
         while True:
-            block = following.result(CALL_TIMEOUT_S)
-            following = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
+            block = next_block.result(CALL_TIMEOUT_S)
+            next_block = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
             step = NODES if interleaved else 1
             for part in (range(block.start + offset, block.stop, step) for offset in range(step)):
                 for first in range(0, len(part) - BATCH_KEYS + 1, BATCH_KEYS):
@@ -121,7 +121,7 @@ def main() -> None:
     node = Node(service)
     for line in sys.stdin:
         try:
-            answer = node.obey(json.loads(line))
+            answer = node.dispatch(json.loads(line))
         except (ConsensusError, TimeoutError, RuntimeError) as error:
             answer = {"error": f"{type(error).__name__}: {error}"}
         print(json.dumps(answer), flush=True)

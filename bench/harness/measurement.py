@@ -1,4 +1,8 @@
-"""The options, figures and reports that all benchmarks share."""
+"""The command-line options and the report format that all benchmarks share.
+
+A *figure* is one metric, summarized over the runs and compared with its target. A *peer* is another system that is
+measured for comparison.
+"""
 
 from __future__ import annotations
 
@@ -19,32 +23,33 @@ import psutil
 def bench_options(description: str | None) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--json", action="store_true", help="the last line is one JSON object")
-    parser.add_argument("--quick", action="store_true", help="within a minute or two: fewer runs")
+    parser.add_argument("--quick", action="store_true", help="do fewer runs, to finish in a minute or two")
     parser.add_argument("--directory", type=Path, help="where ledgers and the broker's files go: a disk, not memory")
     return parser
 
 
-def tell(
+def print_report(
     bench: str, runs: int, figures: Mapping[str, Any], peers: Mapping[str, Any] | None = None, *, as_json: bool
 ) -> None:
     """Print the figures as text and, with `as_json`, also as one line of JSON."""
-    show(figures)
-    for name, of_peer in (peers or {}).items():
-        show(of_peer, f"{name}: ")
+    print_figures(figures)
+    for name, peer_figures in (peers or {}).items():
+        print_figures(peer_figures, f"{name}: ")
     if as_json:
         print(report(bench, runs, figures, peers or {}))
 
 
 def figure(
-    values: Sequence[float], unit: str, target: float | None = None, *, at_most: bool = False, why: str = ""
+    values: Sequence[float], unit: str, target: float | None = None, *, at_most: bool = False, skip_reason: str = ""
 ) -> dict[str, Any]:
     """Summarize one value per run as median, minimum and maximum.
 
-    `why` is required if there are no values. With `at_most`, the target is an upper bound, as for times and sizes.
+    If there are no values, `skip_reason` must say why. With `at_most`, the target is an upper bound, as for times and
+    sizes.
     """
     if not values:
-        nothing = dict.fromkeys(("median", "min", "max", "met"))
-        return {**nothing, "unit": unit, "target": target, "at_most": at_most, "why": why}
+        unmeasured = dict.fromkeys(("median", "min", "max", "met"))
+        return {**unmeasured, "unit": unit, "target": target, "at_most": at_most, "why": skip_reason}
     median = statistics.median(values)
     met = None if target is None else (median <= target if at_most else median >= target)
     return {
@@ -58,16 +63,16 @@ def figure(
     }
 
 
-def show(figures: Mapping[str, Any], prefix: str = "") -> None:
+def print_figures(figures: Mapping[str, Any], prefix: str = "") -> None:
     """Print one line per figure."""
-    for name, one in figures.items():
-        if one["median"] is None:
-            print(f"{prefix + name:44} not measured: {one['why']}")
+    for name, summary in figures.items():
+        if summary["median"] is None:
+            print(f"{prefix + name:44} not measured: {summary['why']}")
             continue
-        spread = f"({one['min']:,.4g} to {one['max']:,.4g})"
-        met = {True: "met", False: "NOT met", None: ""}[one["met"]]
-        target = "" if one["target"] is None else f"target {one['target']:,.6g} {met}"
-        print(f"{prefix + name:44} {one['median']:>14,.6g} {one['unit']:6} {spread:28} {target}")
+        spread = f"({summary['min']:,.4g} to {summary['max']:,.4g})"
+        met = {True: "met", False: "NOT met", None: ""}[summary["met"]]
+        target = "" if summary["target"] is None else f"target {summary['target']:,.6g} {met}"
+        print(f"{prefix + name:44} {summary['median']:>14,.6g} {summary['unit']:6} {spread:28} {target}")
 
 
 def report(bench: str, runs: int, figures: Mapping[str, Any], peers: Mapping[str, Any]) -> str:

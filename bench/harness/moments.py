@@ -22,7 +22,7 @@ class Event(IntEnum):
     RAN = 3
 
 
-class Moment(NamedTuple):
+class EventRecord(NamedTuple):
     """One event of a task.
 
     `number` is a long task's sequence number, the key for `RAN`, a delayed task's due time, or otherwise the submit
@@ -43,7 +43,7 @@ _RECORD = struct.Struct("<BQQ")
 _open_files: dict[str, int] = {}
 
 
-def note(file: str, event: Event, number: int, at_ns: int = 0) -> None:
+def record_event(file: str, event: Event, number: int, at_ns: int = 0) -> None:
     """Append an event to `file`. `at_ns` defaults to the current monotonic time."""
     at_ns = at_ns or time.monotonic_ns()
     if file not in _open_files:
@@ -51,10 +51,10 @@ def note(file: str, event: Event, number: int, at_ns: int = 0) -> None:
     os.write(_open_files[file], _RECORD.pack(event, number, at_ns))
 
 
-def read_moments(file: Path) -> list[Moment]:
+def read_events(file: Path) -> list[EventRecord]:
     """Return the events in the order of writing, omitting an incomplete last record."""
     if not file.exists():
         return []
     data = file.read_bytes()
-    whole = data[: len(data) // _RECORD.size * _RECORD.size]
-    return [Moment(Event(event), number, at_ns) for event, number, at_ns in _RECORD.iter_unpack(whole)]
+    complete = data[: len(data) // _RECORD.size * _RECORD.size]
+    return [EventRecord(Event(event), number, at_ns) for event, number, at_ns in _RECORD.iter_unpack(complete)]

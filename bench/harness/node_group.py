@@ -1,4 +1,4 @@
-"""Runs three ledger node processes on loopback, each answering one line of JSON per command line of JSON.
+"""Runs three ledger node processes on loopback, and controls them with JSON lines on standard input and output.
 
 Each process embeds its key service and calls it from its own threads. The same protocol drives Quorate's nodes
 (`bench.harness.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`), so both get the same load.
@@ -28,7 +28,7 @@ from quorate.cluster.local.free_ports import free_ports
 
 IN_MEMORY = ("tmpfs", "ramfs", "devtmpfs")
 ANSWER_WITHIN_S = 120.0
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 STOP_WITHIN_S = 15.0
 
 
@@ -52,12 +52,12 @@ class Memory:
 
 
 class NodeProcess:
-    def __init__(self, module: str, words: Sequence[str], log: Path) -> None:
+    def __init__(self, module: str, arguments: Sequence[str], log: Path) -> None:
         self._answers: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
         self._log = log
         with log.open("ab") as file:
             self._child = subprocess.Popen(
-                [sys.executable, "-m", module, *words],
+                [sys.executable, "-m", module, *arguments],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=file,
@@ -88,9 +88,9 @@ class NodeProcess:
         try:
             answer = self._answers.get(timeout=ANSWER_WITHIN_S)
         except queue.Empty:
-            raise RuntimeError(f"a node did not answer within {ANSWER_WITHIN_S:g} s: {self._last_words()}") from None
+            raise RuntimeError(f"a node did not answer within {ANSWER_WITHIN_S:g} s: {self._log_tail()}") from None
         if answer is None:
-            raise RuntimeError(f"a node ended: {self._last_words()}")
+            raise RuntimeError(f"a node ended: {self._log_tail()}")
         if "error" in answer:
             raise RuntimeError(f"a node failed: {answer['error']}")
         return answer
@@ -121,15 +121,15 @@ class NodeProcess:
                 self._answers.put(json.loads(line))
         self._answers.put(None)
 
-    def _last_words(self) -> str:
+    def _log_tail(self) -> str:
         return self._log.read_text(errors="replace").strip()[-500:] or "it said nothing"
 
 
 class NodeGroup:
     """A context manager that starts the nodes and waits until they are ready. It removes `directory` on exit."""
 
-    def __init__(self, module: str, directory: Path, *words: str, nodes: int = 3) -> None:
-        self._module, self.directory, self._words = module, directory, words
+    def __init__(self, module: str, directory: Path, *arguments: str, nodes: int = 3) -> None:
+        self._module, self.directory, self._arguments = module, directory, arguments
         self.addresses = [f"127.0.0.1:{port}" for port in free_ports(nodes)]
         self.nodes: dict[str, NodeProcess] = {}
 
@@ -153,8 +153,8 @@ class NodeGroup:
     def start(self, address: str) -> NodeProcess:
         directory = self.data_directory(address)
         self.directory.mkdir(parents=True, exist_ok=True)
-        words = [address, ",".join(self.addresses), str(directory), *self._words]
-        node = NodeProcess(self._module, words, self.directory / f"{directory.name}.log")
+        arguments = [address, ",".join(self.addresses), str(directory), *self._arguments]
+        node = NodeProcess(self._module, arguments, self.directory / f"{directory.name}.log")
         self.nodes[address] = node
         return node
 
@@ -162,10 +162,10 @@ class NodeGroup:
         """Wait until all running nodes agree on a running leader, and return its address."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
-            named = {node.ask("leader")["leader"] for node in self.nodes.values() if node.alive}
-            if len(named) == 1 and (leader := named.pop()) and self.nodes[leader].alive:
+            leaders = {node.ask("leader")["leader"] for node in self.nodes.values() if node.alive}
+            if len(leaders) == 1 and (leader := leaders.pop()) and self.nodes[leader].alive:
                 return str(leader)
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
         raise RuntimeError(f"no leader within {timeout_s:g} s")
 
     def follower(self) -> str:

@@ -19,7 +19,7 @@ END_WITHIN_S = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sent:
+class LoadResult:
     """The result of a load.
 
     `per_s` is the rate of successful calls. `late` is how long after its due time a call started, and `took` is its
@@ -38,11 +38,11 @@ class Sent:
         return asdict(self)
 
 
-def open_loop(submit: Callable[[float], object], *, per_s: float, seconds: float, threads: int) -> Sent:
+def open_loop(submit: Callable[[float], object], *, per_s: float, seconds: float, threads: int) -> LoadResult:
     """Call `submit` with its due time `per_s` times per second, and wait for the last call to return."""
     count = max(1, round(per_s * seconds))
-    lates: list[float] = []
-    took: list[float] = []
+    lateness: list[float] = []
+    durations: list[float] = []
     failures: list[str] = []
     began = time.monotonic() + 0.05  # gives all threads time to start
 
@@ -56,28 +56,28 @@ def open_loop(submit: Callable[[float], object], *, per_s: float, seconds: float
             except Exception as error:
                 failures.append(repr(error))
             else:
-                lates.append(called - due)
-                took.append(time.monotonic() - called)
+                lateness.append(called - due)
+                durations.append(time.monotonic() - called)
 
-    runners = [
+    submitters = [
         threading.Thread(target=run, args=(number,), name=f"submitter-{number}", daemon=True)
         for number in range(min(threads, count))
     ]
-    for runner in runners:
-        runner.start()
-    for runner in runners:
-        runner.join(seconds + END_WITHIN_S)
+    for submitter in submitters:
+        submitter.start()
+    for submitter in submitters:
+        submitter.join(seconds + END_WITHIN_S)
     elapsed_s = time.monotonic() - began
-    if not took:
+    if not durations:
         raise RuntimeError(f"none of {count} tasks could be submitted: {failures[:1]}")
-    lates.sort()
-    took.sort()
-    return Sent(
+    lateness.sort()
+    durations.sort()
+    return LoadResult(
         count=count,
-        failed=count - len(took),
-        per_s=len(took) / max(elapsed_s, 1e-9),
-        late_p99_ms=percentile(lates, 99) * 1000,
-        took_p50_ms=percentile(took, 50) * 1000,
-        took_p99_ms=percentile(took, 99) * 1000,
+        failed=count - len(durations),
+        per_s=len(durations) / max(elapsed_s, 1e-9),
+        late_p99_ms=percentile(lateness, 99) * 1000,
+        took_p50_ms=percentile(durations, 50) * 1000,
+        took_p99_ms=percentile(durations, 99) * 1000,
         why=failures[0] if failures else "",
     )

@@ -18,7 +18,7 @@ FLOOD_HANDLERS = ("bench.handlers.flood_handlers",)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Running:
+class RunningCluster:
     """A running cluster. `client` connects to all nodes, and `nodes` has their descriptions from `quorate up`."""
 
     cluster: LocalCluster
@@ -41,7 +41,7 @@ def running_cluster(
     workers_by_node: Sequence[int] = (),
     environment: Mapping[str, str] | None = None,
     prepare: Callable[[Sequence[dict[str, Any]]], None] | None = None,
-) -> Iterator[Running]:
+) -> Iterator[RunningCluster]:
     """Start a cluster in the new `directory`, which is removed afterwards.
 
     `prepare` receives the nodes' descriptions before they start, and `environment` is added to that of every node. The
@@ -65,7 +65,7 @@ def running_cluster(
             prepare(cluster.plan()["nodes"])
         up = cluster.up()["nodes"]
         with Client(",".join(str(node["api"]) for node in up)) as client:
-            yield Running(cluster=cluster, client=client, nodes=up, prefix=prefix)
+            yield RunningCluster(cluster=cluster, client=client, nodes=up, prefix=prefix)
     finally:
         with contextlib.suppress(QuorateError):
             cluster.down()

@@ -1,4 +1,6 @@
-"""Provides a virtual environment for each peer, installed with pip in the cache directory, and a Redis server.
+"""Provides a virtual environment and a Redis server for each peer, a task queue that Quorate is compared with.
+
+The environments are installed with pip in the cache directory.
 
 Redis must be installed (Debian's `redis-server`). It runs without persistence, which favors the peers in comparisons.
 """
@@ -21,7 +23,7 @@ from quorate.cluster.local.kafka_jars import cache_directory
 INSTALL_WITHIN_S = 300.0
 START_WITHIN_S = 15.0
 STOP_WITHIN_S = 10.0
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 
 class PeerMissing(Exception):
@@ -41,9 +43,9 @@ def environment(name: str, requirements: Sequence[str]) -> Path:
         for command in ([sys.executable, "-m", "venv", str(directory)], [*pip, *requirements]):
             subprocess.run(command, check=True, capture_output=True, text=True, timeout=INSTALL_WITHIN_S)
     except (OSError, subprocess.SubprocessError) as error:
-        said = getattr(error, "stderr", "") or str(error)
+        output = getattr(error, "stderr", "") or str(error)
         raise PeerMissing(
-            f"{', '.join(requirements)} could not be installed: {said.strip().splitlines()[-1][:200]}"
+            f"{', '.join(requirements)} could not be installed: {output.strip().splitlines()[-1][:200]}"
         ) from None
     (directory / "installed").touch()
     return directory / "bin"
@@ -66,9 +68,11 @@ class Redis:
         self._child: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> str:
-        words = ["--port", str(self._port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
+        arguments = ["--port", str(self._port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
         with (self._directory / "redis.log").open("ab") as log:
-            self._child = subprocess.Popen([str(redis_server()), *words], cwd=self._directory, stdout=log, stderr=log)
+            self._child = subprocess.Popen(
+                [str(redis_server()), *arguments], cwd=self._directory, stdout=log, stderr=log
+            )
         deadline = time.monotonic() + START_WITHIN_S
         while True:
             try:
@@ -78,7 +82,7 @@ class Redis:
                 if time.monotonic() > deadline or self._child.poll() is not None:
                     self.__exit__(None, None, None)
                     raise PeerMissing("the Redis server did not start") from None
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from bench.harness.node_group import LOOK_EVERY_S
+from bench.harness.node_group import POLL_INTERVAL_S
 from bench.peers.grpc_calls import Calls
 from quorate.cluster.local.free_ports import free_ports
 
@@ -76,7 +76,7 @@ class EtcdGroup:
         }
         with (self.directory / f"{name}.log").open("ab") as log:
             self.processes[address] = subprocess.Popen(
-                ["etcd", *(word for option in options.items() for word in option)], stdout=log, stderr=log
+                ["etcd", *(part for option in options.items() for part in option)], stdout=log, stderr=log
             )
 
     def leader(self) -> str:
@@ -87,7 +87,7 @@ class EtcdGroup:
                 status = self._status(address)
                 if status and status["leader"] and status["leader"] == status["header"]["member_id"]:
                     return address
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
         raise RuntimeError(f"etcd found no leader within {READY_WITHIN_S:g} s: see the logs in {self.directory}")
 
     def puts(self, *, callers: int, seconds: float) -> dict[str, Any]:

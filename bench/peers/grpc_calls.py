@@ -11,7 +11,7 @@ import socket
 import time
 from collections.abc import Iterator
 
-from bench.harness.callers import Answered
+from bench.harness.callers import CallResults
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0x0, 0x1, 0x4, 0x6, 0x7, 0x8
@@ -63,7 +63,7 @@ class Calls:
         self._latencies_s: list[float] = []
         self._failed = 0
 
-    def run(self, *, callers: int, seconds: float) -> Answered:
+    def run(self, *, callers: int, seconds: float) -> CallResults:
         """Run a closed loop like `bench.harness.callers.closed_loop`: each response triggers the next call."""
         began = time.perf_counter()
         until = began + seconds
@@ -85,7 +85,7 @@ class Calls:
                     self._send(now)
         elapsed_s = time.perf_counter() - began
         self._socket.close()
-        return Answered.of(elapsed_s, self._answered_at, self._latencies_s, self._failed)
+        return CallResults.of(elapsed_s, self._answered_at, self._latencies_s, self._failed)
 
     def _send(self, now: float) -> None:
         stream, self._next_stream = self._next_stream, self._next_stream + 2
@@ -101,16 +101,16 @@ class Calls:
 
     def _ended_streams(self) -> Iterator[int]:
         """Consume the complete frames that have been received, and yield the streams that ended."""
-        data, place = self._received, 0
-        while len(data) - place >= FRAME_HEADER_BYTES:
-            length = int.from_bytes(data[place : place + 3], "big")
-            stop = place + FRAME_HEADER_BYTES + length
+        data, offset = self._received, 0
+        while len(data) - offset >= FRAME_HEADER_BYTES:
+            length = int.from_bytes(data[offset : offset + 3], "big")
+            stop = offset + FRAME_HEADER_BYTES + length
             if stop > len(data):
                 break
-            kind, flags = data[place + 3], data[place + 4]
-            stream = int.from_bytes(data[place + 5 : place + 9], "big")
-            payload = bytes(data[place + FRAME_HEADER_BYTES : stop])
-            place = stop
+            kind, flags = data[offset + 3], data[offset + 4]
+            stream = int.from_bytes(data[offset + 5 : offset + 9], "big")
+            payload = bytes(data[offset + FRAME_HEADER_BYTES : stop])
+            offset = stop
             if kind in (SETTINGS, PING) and not flags & ACK:
                 self._out += _frame(kind, ACK, 0, payload if kind == PING else b"")
             elif kind == GOAWAY:
@@ -119,4 +119,4 @@ class Calls:
                 self._with_data.add(stream)
             elif kind == HEADERS and flags & END_STREAM:
                 yield stream
-        del data[:place]
+        del data[:offset]

@@ -1,7 +1,7 @@
 """Measures the task queues that `bench.noop` compares with Quorate: Huey, and Celery with late acknowledgment.
 
-Huey is among the fastest on a backlog. Each queue runs as its documentation describes, with two worker processes and a
-new broker that is filled before the workers start.
+These *peers* are measured on the same machine. Huey is among the fastest on a backlog. Each runs as its
+documentation describes, with two worker processes and a new broker that is filled before the workers start.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from bench.peers.counting import runs
 from bench.peers.environments import PeerMissing, Redis, environment
 
 ROOT = Path(__file__).parents[2]
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 FILL_WITHIN_S = 120.0
-NOTHING_HAPPENS_S = 30.0
+STALL_TIMEOUT_S = 30.0
 QUICK_SHARE = 0.3
-FROM_SHARE = 0.1  # fraction of the tasks that is not timed, because workers may still be starting
+UNTIMED_SHARE = 0.1  # fraction of the tasks that is not timed, because workers may still be starting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,8 +69,8 @@ def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:
             environ = os.environ | {"BENCH_BROKER": broker, "BENCH_COUNTS": str(counts), "PYTHONPATH": str(ROOT)}
             fill = [str(programs / "python"), "-m", "bench.peers.submitter", peer.module, str(count)]
             subprocess.run(fill, env=environ, check=True, capture_output=True, timeout=FILL_WITHIN_S)
-            program, *words = peer.worker.split()
-            with running_worker([str(programs / program), *words], environ, directory / "worker.log"):
+            program, *arguments = peer.worker.split()
+            with running_worker([str(programs / program), *arguments], environ, directory / "worker.log"):
                 return steady_rate(list(_watch(counts, count, directory / "worker.log")))
     except (PeerMissing, subprocess.SubprocessError) as error:
         return str(error)
@@ -103,17 +103,17 @@ def _watch(counts: Path, count: int, log: Path) -> Iterator[tuple[float, int]]:
         now, done = time.monotonic(), runs(counts)
         if done != last:
             last, changed_at = done, now
-        elif now > changed_at + NOTHING_HAPPENS_S:
-            said = log.read_text(errors="replace").strip()[-500:]
-            raise PeerMissing(f"only {done} of {count} tasks had run after {NOTHING_HAPPENS_S:g} s: {said}")
+        elif now > changed_at + STALL_TIMEOUT_S:
+            output = log.read_text(errors="replace").strip()[-500:]
+            raise PeerMissing(f"only {done} of {count} tasks had run after {STALL_TIMEOUT_S:g} s: {output}")
         yield now, done
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
-def steady_rate(seen: Sequence[tuple[float, int]]) -> float:
+def steady_rate(samples: Sequence[tuple[float, int]]) -> float:
     """Return the throughput, excluding the first tenth of the tasks."""
-    end, count = seen[-1]
-    begin, before = next(one for one in seen if one[1] >= count * FROM_SHARE)
+    end, count = samples[-1]
+    begin, before = next(sample for sample in samples if sample[1] >= count * UNTIMED_SHARE)
     if end <= begin:
         raise PeerMissing(f"{count} tasks were too few to be timed")
     return (count - before) / (end - begin)

@@ -19,7 +19,7 @@ from bench.harness.callers import closed_loop
 
 CALL_TIMEOUT_S = 10.0
 READY_WITHIN_S = 60.0
-LOOK_EVERY_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 
 class Claims(SyncObj):  # type: ignore[misc]
@@ -47,7 +47,7 @@ class Node:
         while not self._claims.isReady():
             if time.monotonic() > deadline:
                 raise RuntimeError(f"pysyncobj was not ready within {READY_WITHIN_S:g} s")
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
         return {}
 
     def leader(self) -> dict[str, Any]:

@@ -28,7 +28,7 @@ TARGET_WAIT_MS = 20.0
 OWN_COLOUR = "#1f6f8b"
 LANE_COLOURS = {"cpu-short": OWN_COLOUR, "cpu-long": "#c05020", "io-short": "#5aa84f", "io-long": "#8a5ab5"}
 NOTES_MAX = 6
-FEW = 4
+LINEAR_UP_TO = 4
 SAMPLE_EVERY_S = 0.1
 TITLES = {"sleep": "the long ones sleep", "burn": "the long ones compute"}
 
@@ -101,13 +101,13 @@ def draw_flood(run: Run, kind: str, where: Path) -> str:
         return NOT_INSTALLED
     where.mkdir(parents=True, exist_ok=True)
     paths = []
-    for what, picture in (("waits", _waits(run, kind)), ("pools", _pools(run, kind))):
+    for what, picture in (("waits", _waits_chart(run, kind)), ("pools", _pools_chart(run, kind))):
         paths.append(where / f"flood-{what}-{kind}.svg")
         picture.savefig(paths[-1], metadata={"Date": None})
     return f"pictures: {', '.join(map(str, paths))}"
 
 
-def _waits(run: Run, kind: str) -> Any:
+def _waits_chart(run: Run, kind: str) -> Any:
     picture = Figure(figsize=(8, 4.2), layout="constrained")
     upper, lower = picture.subplots(2, 1, sharex=True, height_ratios=(3, 1))
     shorts = run.flood.shorts
@@ -115,46 +115,46 @@ def _waits(run: Run, kind: str) -> Any:
     upper.scatter([at for at, _ in shorts], waits_ms, s=8, color=OWN_COLOUR, label="a short task")
     upper.axhline(TARGET_WAIT_MS, color="black", linewidth=0.6, linestyle=":")
     upper.set_yscale("log")
-    for numbers in (upper.yaxis.set_major_formatter, upper.yaxis.set_minor_formatter):
-        numbers(lambda value, _: f"{value:g}")
+    for set_formatter in (upper.yaxis.set_major_formatter, upper.yaxis.set_minor_formatter):
+        set_formatter(lambda value, _: f"{value:g}")
     upper.tick_params(which="minor", labelsize=6)
     upper.set_ylabel("waited, ms", fontsize=8)
     upper.set_title(f"10 short tasks a second and 200 of a second's length at once: {TITLES[kind]}", fontsize=9)
     _legend(upper)
-    _lines(lower, run, lambda lane: lane.queued)
+    _draw_lane_lines(lower, run, lambda lane: lane.queued)
     lower.set_ylabel("queued", fontsize=8)
-    _over_time((upper, lower), run)
+    _add_time_axis((upper, lower), run)
     return picture
 
 
-def _pools(run: Run, kind: str) -> Any:
+def _pools_chart(run: Run, kind: str) -> Any:
     picture = Figure(figsize=(8, 5.0), layout="constrained")
     upper, middle, lower = picture.subplots(3, 1, sharex=True)
-    _lines(upper, run, lambda lane: lane.slots)
+    _draw_lane_lines(upper, run, lambda lane: lane.slots)
     upper.set_ylabel("slots", fontsize=8)
     upper.set_title(f"the pools meanwhile: {TITLES[kind]}", fontsize=9)
-    _lines(middle, run, lambda lane: lane.running)
+    _draw_lane_lines(middle, run, lambda lane: lane.running)
     middle.set_ylabel("running", fontsize=8)
     for axes in (upper, middle):  # the values range from two to two hundred
-        axes.set_yscale("symlog", linthresh=FEW)
+        axes.set_yscale("symlog", linthresh=LINEAR_UP_TO)
         axes.yaxis.set_major_formatter(lambda value, _: f"{value:g}")
     forms = sorted({form for sample in run.samples for form in sample.processes})
     for form in forms:
         counts = [sample.processes.get(form, 0) for sample in run.samples]
-        lower.step(_moments(run), counts, where="post", linewidth=1.2, label=form)
+        lower.step(_sample_times(run), counts, where="post", linewidth=1.2, label=form)
     lower.set_ylabel("processes", fontsize=8)
     lower.set_ylim(bottom=0)
     _legend(lower)
-    _over_time((upper, middle, lower), run)
+    _add_time_axis((upper, middle, lower), run)
     return picture
 
 
-def _lines(axes: Any, run: Run, number: Callable[[LaneSample], int]) -> None:
+def _draw_lane_lines(axes: Any, run: Run, number: Callable[[LaneSample], int]) -> None:
     """Draw a line for each lane that ever had tasks."""
     for lane, colour in LANE_COLOURS.items():
-        seen = [sample.lanes.get(lane, LaneSample()) for sample in run.samples]
-        if any(one.queued or one.running for one in seen):
-            axes.step(_moments(run), [number(one) for one in seen], where="post", color=colour, label=lane)
+        lane_samples = [sample.lanes.get(lane, LaneSample()) for sample in run.samples]
+        if any(one.queued or one.running for one in lane_samples):
+            axes.step(_sample_times(run), [number(one) for one in lane_samples], where="post", color=colour, label=lane)
     axes.set_ylim(bottom=0)
     _legend(axes)
 
@@ -163,12 +163,12 @@ def _legend(axes: Any) -> None:
     axes.legend(fontsize=7, frameon=False, loc="center left", bbox_to_anchor=(1.0, 0.5))
 
 
-def _moments(run: Run) -> list[float]:
+def _sample_times(run: Run) -> list[float]:
     samples: Sequence[Sample] = run.samples
     return [sample.at_s - run.began_s for sample in samples]
 
 
-def _over_time(all_axes: Iterable[Any], run: Run) -> None:
+def _add_time_axis(all_axes: Iterable[Any], run: Run) -> None:
     """Add the shared time axis, and mark the times at which labels changed."""
     changes = [
         (at_s - run.began_s, f"{subject.removeprefix('handler ')} {decision}")

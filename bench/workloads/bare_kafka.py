@@ -16,30 +16,30 @@ from bench.harness.open_loop import open_loop
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, whole_topics_consumer
 
-WITHIN_S = 30.0
-MOMENT = struct.Struct(">Q")  # nanoseconds of time.monotonic
+TIMEOUT_S = 30.0
+TIMESTAMP = struct.Struct(">Q")  # nanoseconds of time.monotonic
 
 
 def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> list[float]:
     """Produce records at a steady rate and return their sorted latencies."""
     topic = f"{fresh_prefix()}.bare"
-    ensure_topics(kafka, [topic], timeout_s=WITHIN_S)
+    ensure_topics(kafka, [topic], timeout_s=TIMEOUT_S)
     producer = TaskProducer(kafka, acks="1", name="bare", linger_ms=PROMPT_LINGER_MS)
     sent: list[None] = []
 
     def submit(_due: float = 0.0) -> None:
         sent.append(None)
-        (why,) = producer.produce_many([(topic, bytes(8), MOMENT.pack(time.monotonic_ns()))], timeout_s=WITHIN_S)
+        (why,) = producer.produce_many([(topic, bytes(8), TIMESTAMP.pack(time.monotonic_ns()))], timeout_s=TIMEOUT_S)
         if why is not None:
             raise RuntimeError(f"Kafka did not take a record: {why}")
 
     try:
         with _reading(kafka, topic) as trips_s:
-            _until(submit, trips_s, 1)  # wait until the consumer has its partitions
-            _until(lambda: time.sleep(0.01), trips_s, len(sent))
+            _repeat_until_received(submit, trips_s, 1)  # wait until the consumer has its partitions
+            _repeat_until_received(lambda: time.sleep(0.01), trips_s, len(sent))
             first = len(sent)
             open_loop(submit, per_s=per_s, seconds=seconds, threads=threads)
-            _until(lambda: time.sleep(0.01), trips_s, len(sent))
+            _repeat_until_received(lambda: time.sleep(0.01), trips_s, len(sent))
             return sorted(trips_s[first:])
     finally:
         producer.stop()
@@ -48,7 +48,7 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
 @contextmanager
 def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
     """Consume `topic` in a thread, and yield a list to which each record's latency is appended."""
-    consumer = whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)
+    consumer = whole_topics_consumer(kafka, [topic], timeout_s=TIMEOUT_S)
     trips_s: list[float] = []
     stopping = threading.Event()
 
@@ -56,7 +56,7 @@ def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
         while not stopping.is_set():
             message = consumer.poll(0.05)
             if message is not None and message.error() is None:
-                trips_s.append((time.monotonic_ns() - MOMENT.unpack(message.value() or b"")[0]) / 1e9)
+                trips_s.append((time.monotonic_ns() - TIMESTAMP.unpack(message.value() or b"")[0]) / 1e9)
 
     reader = threading.Thread(target=read, name="bare reader")
     reader.start()
@@ -68,9 +68,9 @@ def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
         consumer.close()
 
 
-def _until(step: Callable[[], object], trips_s: list[float], count: int) -> None:
-    deadline = time.monotonic() + WITHIN_S
+def _repeat_until_received(step: Callable[[], object], trips_s: list[float], count: int) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
     while len(trips_s) < count:
         if time.monotonic() > deadline:
-            raise RuntimeError(f"{len(trips_s)} of {count} records came back within {WITHIN_S:g} s")
+            raise RuntimeError(f"{len(trips_s)} of {count} records came back within {TIMEOUT_S:g} s")
         step()

@@ -15,18 +15,18 @@ from pathlib import Path
 import psutil
 
 from bench.harness.backlog import HANDLER, fill, task_record
-from bench.harness.running_cluster import Running, running_cluster
+from bench.harness.running_cluster import RunningCluster, running_cluster
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.queues import QueueId
 
 HANDLERS = ("bench.handlers.noop_handlers",)
 LANE = "cpu-short"
-LOOK_EVERY_S = 0.05
-STANDS_STILL_S = 20.0
+POLL_INTERVAL_S = 0.05
+STALL_TIMEOUT_S = 20.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Drained:
+class DrainResult:
     """The result of running a backlog. `cpu_us_per_task` covers the nodes and their workers, but not the broker."""
 
     tasks_per_s: float
@@ -34,7 +34,7 @@ class Drained:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Queue:
+class Backlog:
     """A backlog and its cluster. `workers` is per node. `handler` takes no arguments and is declared in `LANE`."""
 
     nodes: int
@@ -44,41 +44,41 @@ class Queue:
     handler: str = HANDLER
 
 
-def drain(kafka: str, directory: Path, queue: Queue) -> Drained:
+def drain(kafka: str, directory: Path, backlog: Backlog) -> DrainResult:
     """Run the backlog on a new cluster and measure it. `directory` must be new."""
     with (
-        running_cluster(directory, queue.modules, kafka, nodes=queue.nodes, workers=queue.workers) as running,
+        running_cluster(directory, backlog.modules, kafka, nodes=backlog.nodes, workers=backlog.workers) as running,
         Client(str(running.nodes[0]["api"])) as first,
     ):
         first.nodes()  # connect before the tasks appear
-        fill_lane(running, kafka, queue.tasks, handler=queue.handler)
-        return _follow(first, queue.tasks, with_children([int(node["pid"]) for node in running.nodes]))
+        fill_lane(running, kafka, backlog.tasks, handler=backlog.handler)
+        return _measure_progress(first, backlog.tasks, with_children([int(node["pid"]) for node in running.nodes]))
 
 
-def fill_lane(running: Running, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:
+def fill_lane(running: RunningCluster, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:
     """Store `tasks` tasks without arguments. The nodes start on them when this returns."""
     record = task_record(QueueId(handler, lane=LANE))
     fill(kafka, running.prefix, running.client.reserve(tasks), record, is_atomic=True)
 
 
-def _follow(client: Client, tasks: int, processes: list[psutil.Process]) -> Drained:
+def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process]) -> DrainResult:
     first: tuple[float, int, float] | None = None
     seen, seen_at = 0, time.monotonic()
-    start = seen_at, 0, processor_s(processes)  # used if a tiny backlog is finished between two polls
+    start = seen_at, 0, cpu_seconds(processes)  # used if a tiny backlog is finished between two polls
     while seen < tasks:
         (view,) = client.nodes()
         now = time.monotonic()
         if view.executed > seen:
             seen, seen_at = view.executed, now
             if first is None and seen < tasks:
-                first = now, seen, processor_s(processes)
-        elif now - seen_at > STANDS_STILL_S:
-            raise RuntimeError(f"no task ran for {STANDS_STILL_S:g} s; {tasks - seen} were left")
-        time.sleep(LOOK_EVERY_S)
+                first = now, seen, cpu_seconds(processes)
+        elif now - seen_at > STALL_TIMEOUT_S:
+            raise RuntimeError(f"no task ran for {STALL_TIMEOUT_S:g} s; {tasks - seen} were left")
+        time.sleep(POLL_INTERVAL_S)
     at, before, cpu_s = first or start
-    return Drained(
+    return DrainResult(
         tasks_per_s=(seen - before) / (seen_at - at),
-        cpu_us_per_task=(processor_s(processes) - cpu_s) * 1e6 / (seen - before),
+        cpu_us_per_task=(cpu_seconds(processes) - cpu_s) * 1e6 / (seen - before),
     )
 
 
@@ -87,6 +87,6 @@ def with_children(pids: list[int]) -> list[psutil.Process]:
     return [*nodes, *(child for node in nodes for child in node.children(recursive=True))]
 
 
-def processor_s(processes: list[psutil.Process]) -> float:
+def cpu_seconds(processes: list[psutil.Process]) -> float:
     times = [process.cpu_times() for process in processes if process.is_running()]
     return float(sum(each.user + each.system for each in times))

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from bench.handlers.guarantee_handlers import read_left
+from bench.handlers.guarantee_handlers import read_effects
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
 from quorate.cluster.client.new_tasks import new_task
@@ -25,7 +25,7 @@ BATCH_TASKS = 50
 WARM_UP_S = 3.0
 AFTER_KILL_S = 6.0
 FINISH_WITHIN_S = 60.0
-AT_THE_KILL_S = 0.5  # the tasks submitted this soon after the kill cover all partitions
+RESUME_WINDOW_S = 0.5  # the tasks submitted this soon after the kill cover all partitions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,9 +34,8 @@ class Failover:
 
     tasks_per_s: float  # acknowledged before the kill
     submits_answered_again_s: float
-    executions_resumed_s: (
-        float  # until all tasks submitted just after the kill had run, including those in the dead node's partitions
-    )
+    # Until all tasks submitted just after the kill had run, including those in the dead node's partitions.
+    executions_resumed_s: float
     executions_pause_s: float  # the longest period after the kill in which tasks waited but none ran
     lost: int  # acknowledged and never run
     run_twice: int  # allowed under at-least-once
@@ -44,8 +43,8 @@ class Failover:
 
 def measure(directory: Path, tasks_per_s: float) -> Failover:
     file = directory / "runs"
-    answers: list[tuple[float, float]] = []  # request and response time of each batch
-    asked_at: dict[int, float] = {}  # submit time by acknowledged key
+    batch_times: list[tuple[float, float]] = []  # request and response time of each batch
+    submitted_at: dict[int, float] = {}  # submit time by acknowledged key
     with running_cluster(directory / "cluster", HANDLERS, None) as running:
         client = running.client
         tasks = [new_task("leave_run", (str(file),)) for _ in range(BATCH_TASKS)]
@@ -53,29 +52,31 @@ def measure(directory: Path, tasks_per_s: float) -> Failover:
         ends_at = time.monotonic() + WARM_UP_S + AFTER_KILL_S
 
         def submit(_due: float) -> None:
-            asked = time.monotonic()
-            if asked > ends_at:
+            requested_at = time.monotonic()
+            if requested_at > ends_at:
                 return  # drop the remaining tasks if the machine cannot sustain the rate
             submitted = client.submit_tasks(tasks)
-            answers.append((asked, time.monotonic()))
-            asked_at.update((one.key, asked) for one in submitted if one.error is None)
+            batch_times.append((requested_at, time.monotonic()))
+            submitted_at.update((one.key, requested_at) for one in submitted if one.error is None)
 
         load = {"per_s": tasks_per_s / BATCH_TASKS, "seconds": WARM_UP_S + AFTER_KILL_S, "threads": SUBMITTERS}
         submitting = threading.Thread(target=open_loop, args=(submit,), kwargs=load, name="submitting")
         submitting.start()
         time.sleep(WARM_UP_S)
         leader = next(view.name for view in client.nodes() if view.is_leader)
-        before = len(asked_at)
+        before = len(submitted_at)
         killed_at = time.monotonic()
         running.cluster.kill(leader)
         submitting.join()
-        client.wait(list(asked_at), timeout_s=FINISH_WITHIN_S)
-    return judge_failover(answers, asked_at, read_left(file), killed_at=killed_at, tasks_per_s=before / WARM_UP_S)
+        client.wait(list(submitted_at), timeout_s=FINISH_WITHIN_S)
+    return evaluate_failover(
+        batch_times, submitted_at, read_effects(file), killed_at=killed_at, tasks_per_s=before / WARM_UP_S
+    )
 
 
-def judge_failover(
-    answers: Sequence[tuple[float, float]],
-    asked_at: Mapping[int, float],
+def evaluate_failover(
+    batch_times: Sequence[tuple[float, float]],
+    submitted_at: Mapping[int, float],
     runs: Sequence[tuple[int, float]],
     *,
     killed_at: float,
@@ -83,18 +84,20 @@ def judge_failover(
 ) -> Failover:
     """Evaluate a failover from the submits' (request, response) times and one (key, time) pair per run."""
     first_run: dict[int, float] = {}
-    for key, moment in runs:
-        first_run[key] = min(moment, first_run.get(key, moment))
-    at_the_kill = [key for key, asked in asked_at.items() if 0 <= asked - killed_at < AT_THE_KILL_S]
-    resumed_at = max(first_run[key] for key in at_the_kill if key in first_run)
-    moments = [moment for moment in first_run.values() if killed_at < moment <= resumed_at]
-    pauses = [later - earlier for earlier, later in pairwise(sorted([killed_at, *moments]))]
-    verdict = judge(submitted=asked_at, executed=first_run, effects=[key for key, _ in runs])
+    for key, ran_at in runs:
+        first_run[key] = min(ran_at, first_run.get(key, ran_at))
+    keys_after_kill = [
+        key for key, requested_at in submitted_at.items() if 0 <= requested_at - killed_at < RESUME_WINDOW_S
+    ]
+    resumed_at = max(first_run[key] for key in keys_after_kill if key in first_run)
+    run_times = [ran_at for ran_at in first_run.values() if killed_at < ran_at <= resumed_at]
+    pauses = [later - earlier for earlier, later in pairwise(sorted([killed_at, *run_times]))]
+    audit = judge(submitted=submitted_at, executed=first_run, effects=[key for key, _ in runs])
     return Failover(
         tasks_per_s=tasks_per_s,
-        submits_answered_again_s=min(at for asked, at in answers if asked >= killed_at) - killed_at,
+        submits_answered_again_s=min(at for requested_at, at in batch_times if requested_at >= killed_at) - killed_at,
         executions_resumed_s=resumed_at - killed_at,
         executions_pause_s=max(pauses),
-        lost=verdict.lost,
-        run_twice=verdict.doubled_effects,
+        lost=audit.lost,
+        run_twice=audit.doubled_effects,
     )

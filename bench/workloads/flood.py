@@ -1,4 +1,4 @@
-"""Evaluates how a flood of long tasks affects short tasks, from the handlers' records (pure).
+"""Evaluates how a flood of long tasks affects short tasks, from the events that the handlers recorded.
 
 A wait runs from the submit call to the start of the handler. The progress of long tasks includes fractions of running
 tasks, so that windows of a few seconds can be compared.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from bench.harness.moments import Event, Moment
+from bench.harness.moments import Event, EventRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,12 +33,14 @@ class Flood:
         return max(ends) if ends and len(ends) >= self.longs_submitted else None
 
 
-def read_flood(moments: Iterable[Moment], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int) -> Flood:
+def read_flood(
+    records: Iterable[EventRecord], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int
+) -> Flood:
     """Build a run from the short tasks' submit times and the number of long tasks. Only first starts count."""
     first: dict[tuple[Event, int], int] = {}
-    for moment in moments:
-        if moment.at_ns <= ended_ns:
-            first.setdefault((moment.event, moment.number), moment.at_ns)
+    for record in records:
+        if record.at_ns <= ended_ns:
+            first.setdefault((record.event, record.number), record.at_ns)
 
     def since_ns(at_ns: int) -> float:
         return (at_ns - began_ns) / 1e9
@@ -65,15 +67,15 @@ def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
 
     An unfinished task is assumed to take the mean time of the finished ones, but at least `typical_s`.
     """
-    lasted = [end - start for start, end in flood.longs if end is not None]
-    whole_s = max(typical_s, sum(lasted) / len(lasted) if lasted else 0.0)
+    durations = [end - start for start, end in flood.longs if end is not None]
+    mean_s = max(typical_s, sum(durations) / len(durations) if durations else 0.0)
     work = 0.0
     for start, end in flood.longs:
         if end is not None and end <= until:
             work += 1.0
         elif start < until:
-            share_s = whole_s if end is None else max(whole_s, end - start)
-            work += min(1.0, (until - start) / share_s)
+            expected_s = mean_s if end is None else max(mean_s, end - start)
+            work += min(1.0, (until - start) / expected_s)
     return work
 
 

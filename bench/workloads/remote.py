@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.workloads.alone import Alone, alone
+from bench.workloads.alone import StandaloneExecutor, standalone_executor
 from quorate.executor import Lane, of_services
 
 READY_S = 30.0
@@ -19,34 +19,36 @@ END_OF_HEAD = b"\r\n\r\n"
 
 
 @contextmanager
-def grpc_worker(workers: int) -> Iterator[Alone]:
+def grpc_worker(workers: int) -> Iterator[StandaloneExecutor]:
     """Yield an executor that is served by one `quorate worker` process."""
-    started = Alone(Lane.CPU_SHORT, workers=workers)
-    node = f"127.0.0.1:{started.executor.listen('127.0.0.1:0')}"
+    standalone = StandaloneExecutor(Lane.CPU_SHORT, workers=workers)
+    node = f"127.0.0.1:{standalone.executor.listen('127.0.0.1:0')}"
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--slots", str(SLOTS)]
     worker = subprocess.Popen([*command, "--handlers", "bench.handlers.noop_handlers"], stdout=subprocess.DEVNULL)
     try:
         end_s = time.monotonic() + READY_S
-        while "noop" not in started.executor.handlers:
+        while "noop" not in standalone.executor.handlers:
             if time.monotonic() > end_s:
                 raise RuntimeError(f"the worker did not come within {READY_S:g} s")
             time.sleep(0.01)
-        yield started
+        yield standalone
     finally:
         worker.terminate()
         worker.wait()
-        started.executor.stop()
+        standalone.executor.stop()
 
 
 @contextmanager
-def http_service(workers: int) -> Iterator[Alone]:
+def http_service(workers: int) -> Iterator[StandaloneExecutor]:
     """Yield an executor whose handler is an HTTP service that responds immediately."""
     service = subprocess.Popen([sys.executable, "-m", "bench.workloads.remote"], stdout=subprocess.PIPE, text=True)
     try:
         assert service.stdout is not None
         port = int(service.stdout.readline())
-        with alone(Lane.IO_SHORT, of_services([f"noop=http://127.0.0.1:{port}/noop"]), workers=workers) as started:
-            yield started
+        with standalone_executor(
+            Lane.IO_SHORT, of_services([f"noop=http://127.0.0.1:{port}/noop"]), workers=workers
+        ) as standalone:
+            yield standalone
     finally:
         service.terminate()
         service.wait()

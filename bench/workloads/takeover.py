@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.handlers.guarantee_handlers import read_left
+from bench.handlers.guarantee_handlers import read_effects
 from bench.harness.running_cluster import running_cluster
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import DrainState, NodeView
@@ -20,7 +20,7 @@ from quorate.cluster.values.views import DrainState, NodeView
 HANDLERS = ("bench.handlers.guarantee_handlers",)
 CLAIMS = 1_000
 LOOP_TASKS = 1_024  # the highest limit that a node accepts
-LOOK_EVERY_S = 0.05
+POLL_INTERVAL_S = 0.05
 HELD_WITHIN_S = 60.0
 DONE_WITHIN_S = 120.0
 HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
@@ -38,7 +38,7 @@ class Takeover:
 
 def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = False, prefix: str = "") -> Takeover:
     """Measure one takeover. `directory` must be new; `prefix` defaults to a new one."""
-    gate, asked = directory / "gate", directory / "asked"
+    gate, checks_file = directory / "gate", directory / "asked"
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
         client.set_limit("loop-tasks", LOOP_TASKS)
@@ -46,28 +46,30 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
         others = [view for view in views if view is not victim]
-        with Client(victim.api) as doomed, Client(",".join(view.api for view in others)) as survivors:
+        with Client(victim.api) as victim_client, Client(",".join(view.api for view in others)) as survivors:
             for view in others:
-                doomed.pause(f"node:{view.peer}")
+                victim_client.pause(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.drain == DrainState.DONE, "drained")
-            doomed.submit_many("held_at_gate", [(str(gate), str(asked))] * claims)
-            await_nodes(doomed, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks")
+            victim_client.submit_many("held_at_gate", [(str(gate), str(checks_file))] * claims)
+            await_nodes(
+                victim_client, lambda view: sum(lane.running for lane in view.lanes) >= claims, "running all tasks"
+            )
             for view in others:
-                doomed.resume(f"node:{view.peer}")
+                victim_client.resume(f"node:{view.peer}")
             await_nodes(survivors, lambda view: view.ready and not view.drain, "resumed")
             time.sleep(HANDOVER_S)
             gate.touch()  # not earlier: a task counts as running shortly before its handler starts
             killed_at = time.monotonic()
             running.cluster.kill(victim.name)
             done_at = await_executed(survivors, claims)
-    moments = [at for _, at in read_left(asked) if at >= killed_at]
-    if not moments:
+    check_times = [at for _, at in read_effects(checks_file) if at >= killed_at]
+    if not check_times:
         raise RuntimeError(f"none of {claims} claims of the killed node was checked")
     return Takeover(
         claims=claims,
-        starts_s=min(moments) - killed_at,
+        starts_s=min(check_times) - killed_at,
         done_s=done_at - killed_at,
-        checked=len({key for key, at in read_left(asked) if at >= killed_at}),
+        checked=len({key for key, at in read_effects(checks_file) if at >= killed_at}),
     )
 
 
@@ -77,7 +79,7 @@ def await_nodes(client: Client, condition: Callable[[NodeView], bool], state: st
     while not all(map(condition, client.nodes())):
         if time.monotonic() > deadline:
             raise RuntimeError(f"a node was not {state} within {HELD_WITHIN_S:g} s")
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def await_executed(client: Client, wanted: int) -> float:
@@ -88,5 +90,5 @@ def await_executed(client: Client, wanted: int) -> float:
         now = time.monotonic()
         if executed >= wanted:
             return now
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
     raise RuntimeError(f"{wanted - executed} tasks were not executed within {DONE_WITHIN_S:g} s")

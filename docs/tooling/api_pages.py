@@ -39,15 +39,15 @@ PAGES = {
     "api-views.md": ("Cluster views and filters", ("quorate",)),
 }
 # Applications receive these objects and never create them, so their constructors are not shown.
-_RECEIVED = {"AsyncTaskGroup", "AsyncTaskHandle", "Context", "TaskGroup", "TaskHandle"}
-_LISTS = {
+_WITHOUT_CONSTRUCTOR = {"AsyncTaskGroup", "AsyncTaskHandle", "Context", "TaskGroup", "TaskHandle"}
+_LIST_SECTIONS = {
     DocstringSectionKind.parameters: "Parameters",
     DocstringSectionKind.other_parameters: "Keyword parameters",
     DocstringSectionKind.attributes: "Attributes",
     DocstringSectionKind.raises: "Raises",
     DocstringSectionKind.warns: "Warns",
 }
-_RESULTS = {DocstringSectionKind.returns: "Returns", DocstringSectionKind.yields: "Yields"}
+_RESULT_SECTIONS = {DocstringSectionKind.returns: "Returns", DocstringSectionKind.yields: "Yields"}
 
 
 def api_pages() -> dict[str, str]:
@@ -55,14 +55,14 @@ def api_pages() -> dict[str, str]:
     pages = {"python-api.md": markdown.page("Python API reference", _index()), EXCEPTIONS: _exceptions()}
     for file, (title, _) in PAGES.items():
         intro = f"Part of the [Python API reference](python-api.md). See also the [exceptions]({EXCEPTIONS})."
-        pages[file] = markdown.page(title, [intro, *(block for one in _on_page(file) for block in _entry(one))])
+        pages[file] = markdown.page(title, [intro, *(block for obj in _on_page(file) for block in _entry(obj))])
     return pages
 
 
-def _file_of(one: Object) -> str:
-    if is_exception(one):
+def _file_of(obj: Object) -> str:
+    if is_exception(obj):
         return EXCEPTIONS
-    paths = (f"{public_api()[one]}.", f"{one.path}.")
+    paths = (f"{public_api()[obj]}.", f"{obj.path}.")
     return next(
         file
         for file, (_, prefixes) in PAGES.items()
@@ -72,21 +72,21 @@ def _file_of(one: Object) -> str:
 
 def _on_page(file: str) -> list[Object]:
     """Return the page's objects: those with the shortest import path first, then by name."""
-    found = [one for one in public_api() if _file_of(one) == file]
-    return sorted(found, key=lambda one: public_api()[one].count("."))
+    found = [obj for obj in public_api() if _file_of(obj) == file]
+    return sorted(found, key=lambda obj: public_api()[obj].count("."))
 
 
-def _name(one: Object) -> str:
-    return public_api()[one].rpartition(".")[2]
+def _name(obj: Object) -> str:
+    return public_api()[obj].rpartition(".")[2]
 
 
-def _heading(one: Object) -> str:
+def _heading(obj: Object) -> str:
     """Return a heading whose anchor tells the class `Handler` from the function `handler`."""
-    return f"`{public_api()[one]}{'()' if one.is_function else ''}`" + (" class" if one.is_class else "")
+    return f"`{public_api()[obj]}{'()' if obj.is_function else ''}`" + (" class" if obj.is_class else "")
 
 
-def _link(one: Object, text: str) -> str:
-    return f"[`{text}`]({_file_of(one)}#{markdown.anchor(_heading(one))})"
+def _link(obj: Object, text: str) -> str:
+    return f"[`{text}`]({_file_of(obj)}#{markdown.anchor(_heading(obj))})"
 
 
 def _index() -> Iterator[str]:
@@ -97,50 +97,50 @@ def _index() -> Iterator[str]:
     )
     for file, (title, _) in PAGES.items():
         yield f"## {title}"
-        yield markdown.paragraph(", ".join(_link(one, _name(one)) for one in _on_page(file)))
+        yield markdown.paragraph(", ".join(_link(obj, _name(obj)) for obj in _on_page(file)))
 
 
 def _exceptions() -> str:
     errors = _on_page(EXCEPTIONS)
 
-    def tree(one: Object, depth: int) -> Iterator[str]:
-        assert isinstance(one, Class)
-        builtin = f", a subclass of `{one.bases[0]}`" if depth == 0 else ""
-        yield f"{'  ' * depth}- {_link(one, public_api()[one])}{builtin}"
+    def tree(obj: Object, depth: int) -> Iterator[str]:
+        assert isinstance(obj, Class)
+        builtin = f", a subclass of `{obj.bases[0]}`" if depth == 0 else ""
+        yield f"{'  ' * depth}- {_link(obj, public_api()[obj])}{builtin}"
         for child in errors:
-            if one in _bases(child):
+            if obj in _bases(child):
                 yield from tree(child, depth + 1)
 
-    roots = [one for one in errors if not _bases(one)]
+    roots = [obj for obj in errors if not _bases(obj)]
     blocks = ["## Hierarchy", "A class with two base classes is listed under both."]
     blocks.append("\n".join(line for root in roots for line in tree(root, 0)))
-    return markdown.page("Exceptions", [*blocks, *(block for one in errors for block in _entry(one))])
+    return markdown.page("Exceptions", [*blocks, *(block for obj in errors for block in _entry(obj))])
 
 
-def _bases(one: Object) -> list[Object]:
+def _bases(obj: Object) -> list[Object]:
     """Return the direct base classes that the reference documents."""
-    bases = one.resolved_bases if isinstance(one, Class) else []
+    bases = obj.resolved_bases if isinstance(obj, Class) else []
     return [base for base in bases if base in public_api()]
 
 
-def _entry(one: Object) -> Iterator[str]:
-    sections = _sections(one.docstring)
-    if isinstance(one, Class) and (initializer := constructor(one)) is not None:
+def _entry(obj: Object) -> Iterator[str]:
+    sections = _sections(obj.docstring)
+    if isinstance(obj, Class) and (initializer := constructor(obj)) is not None:
         sections += _sections(initializer.docstring)
     has_parameters = any(section.kind is DocstringSectionKind.parameters for section in sections)
     with_constructor = has_parameters or (
-        one in exports(MODULES) and not is_exception(one) and one.name not in _RECEIVED
+        obj in exports(MODULES) and not is_exception(obj) and obj.name not in _WITHOUT_CONSTRUCTOR
     )
-    yield f"## {_heading(one)}"
-    yield markdown.code(signature(one, _name(one), with_constructor=with_constructor), "python")
-    if bases := _bases(one):
+    yield f"## {_heading(obj)}"
+    yield markdown.code(signature(obj, _name(obj), with_constructor=with_constructor), "python")
+    if bases := _bases(obj):
         yield markdown.paragraph(f"Inherits from {', '.join(_link(base, public_api()[base]) for base in bases)}.")
-    yield from _docstring(sections, one)
-    for member in members(one) if isinstance(one, Class) else ():
+    yield from _docstring(sections, obj)
+    for member in members(obj) if isinstance(obj, Class) else ():
         if is_callable_or_property(member) or member.docstring:
-            yield f"### `{_name(one)}.{member.name}`"
+            yield f"### `{_name(obj)}.{member.name}`"
             yield markdown.code(signature(member, member.name), "python")
-            yield from _docstring(_sections(member.docstring), one)
+            yield from _docstring(_sections(member.docstring), obj)
 
 
 def _sections(docstring: Docstring | None) -> list[DocstringSection]:
@@ -154,15 +154,15 @@ def _docstring(sections: list[DocstringSection], owner: Object) -> Iterator[str]
         value: Any = section.value
         if section.kind is DocstringSectionKind.text:
             yield from _text(value, owner)
-        elif section.kind in _LISTS:
-            yield f"**{_LISTS[section.kind]}**"
+        elif section.kind in _LIST_SECTIONS:
+            yield f"**{_LIST_SECTIONS[section.kind]}**"
             yield markdown.bullets(
                 _inline(f"`{getattr(item, 'name', None) or item.annotation}`: {item.description}", owner)
                 for item in value
             )
-        elif section.kind in _RESULTS:
+        elif section.kind in _RESULT_SECTIONS:
             text = ": ".join(filter(None, (value[0].name, value[0].description)))
-            yield markdown.paragraph(f"**{_RESULTS[section.kind]}:** {_inline(text, owner)}")
+            yield markdown.paragraph(f"**{_RESULT_SECTIONS[section.kind]}:** {_inline(text, owner)}")
         elif section.kind is DocstringSectionKind.examples:
             yield "**Examples**"
             yield from (_example(text) for _, text in value)
@@ -198,13 +198,13 @@ def _inline(text: str, owner: Object) -> str:
 
     def linked(match: re.Match[str]) -> str:
         name, _, method = match[1].rpartition(".")
-        for one in _classes().get(name, []):
-            if any(each.name == method and is_callable_or_property(each) for each in members(one)):
-                return f"[{match[0]}]({_file_of(one)}#{markdown.anchor(one.name + method)})"
+        for obj in _classes().get(name, []):
+            if any(each.name == method and is_callable_or_property(each) for each in members(obj)):
+                return f"[{match[0]}]({_file_of(obj)}#{markdown.anchor(obj.name + method)})"
         candidates = _classes().get(match[1], [])
         if len(candidates) > 1:  # Both `quorate.executor` and `quorate.consensus` define a `Context`.
             package = owner.path.split(".")[1]
-            candidates = [one for one in candidates if one.path.split(".")[1] == package] or candidates
+            candidates = [obj for obj in candidates if obj.path.split(".")[1] == package] or candidates
         return _link(candidates[0], match[1]) if candidates and owner not in candidates else match[0]
 
     return re.sub(r"(?<!\[)`([\w.]+)`", linked, markdown.inline(text))
@@ -214,8 +214,8 @@ def _inline(text: str, owner: Object) -> str:
 def _classes() -> dict[str, list[Class]]:
     """Map names and import paths to classes, with the shortest import path first."""
     found: dict[str, list[Class]] = {}
-    for one, path in sorted(public_api().items(), key=lambda item: item[1].count(".")):
-        if isinstance(one, Class) and one.name == _name(one):
-            for name in (one.name, path):
-                found.setdefault(name, []).append(one)
+    for obj, path in sorted(public_api().items(), key=lambda item: item[1].count(".")):
+        if isinstance(obj, Class) and obj.name == _name(obj):
+            for name in (obj.name, path):
+                found.setdefault(name, []).append(obj)
     return found

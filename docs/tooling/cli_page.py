@@ -15,7 +15,7 @@ from typer.main import get_command
 from docs.tooling import markdown
 from quorate.cluster.cli.main import app
 
-COMMON_FROM = 10  # An option that is identical in this many commands is described only once.
+COMMON_USES_MIN = 10  # An option that is identical in this many commands is described only once.
 
 
 def commands(path: str = "quorate", command: Any = None) -> Iterator[tuple[str, Any]]:
@@ -29,7 +29,7 @@ def commands(path: str = "quorate", command: Any = None) -> Iterator[tuple[str, 
 
 def parameters(command: Any) -> list[Any]:
     """Return the command's visible arguments and options."""
-    return [one for one in command.params if not one.hidden]
+    return [parameter for parameter in command.params if not parameter.hidden]
 
 
 def default_of(value: object) -> str:
@@ -46,8 +46,8 @@ def default_of(value: object) -> str:
 def cli_page() -> str:
     """Return the text of the page."""
     (_, root), *others = commands()
-    uses = Counter(_describe(one) for _, command in others for one in parameters(command))
-    common = [text for text, count in uses.items() if count >= COMMON_FROM and text.startswith("`--")]
+    uses = Counter(_describe(parameter) for _, command in others for parameter in parameters(command))
+    common = [text for text, count in uses.items() if count >= COMMON_USES_MIN and text.startswith("`--")]
     blocks = [*_command("quorate", root, []), "## Common options", "Each command lists those that it accepts."]
     blocks.append(markdown.bullets(common))
     panel = None
@@ -62,15 +62,19 @@ def cli_page() -> str:
 
 def _command(path: str, command: Any, common: list[str]) -> Iterator[str]:
     shown = parameters(command)
-    arguments = [_syntax(one) if one.required else f"[{_syntax(one)}]" for one in shown if _is_argument(one)]
+    arguments = [
+        _syntax(parameter) if parameter.required else f"[{_syntax(parameter)}]"
+        for parameter in shown
+        if _is_argument(parameter)
+    ]
     usage = [path, *(["[OPTIONS]"] if len(arguments) < len(shown) else []), *arguments]
     if hasattr(command, "commands"):
         usage.append("[COMMAND]" if command.invoke_without_command else "COMMAND")
     yield markdown.code(" ".join(usage), "text")
     for text in f"{command.help or ''}\n\n{command.epilog or ''}".split("\n\n"):
         yield markdown.paragraph(markdown.inline(text))
-    items = [_describe(one) for one in shown if _describe(one) not in common]
-    if shared := [f"`{one.opts[0]}`" for one in shown if _describe(one) in common]:
+    items = [_describe(parameter) for parameter in shown if _describe(parameter) not in common]
+    if shared := [f"`{parameter.opts[0]}`" for parameter in shown if _describe(parameter) in common]:
         items.append(f"[Common options](#common-options): {', '.join(shared)}.")
     yield markdown.bullets(items)
 

@@ -65,22 +65,22 @@ def public_api() -> dict[Object, str]:
     pending = [*exports(MODULES), *filter(is_exception, names)]
     found: dict[Object, str] = {}
     while pending:
-        one = pending.pop()
-        if one not in found:
-            found[one] = names.get(one, one.path)
-            with_aliases = one.is_attribute or one in exports(MODULES)
+        obj = pending.pop()
+        if obj not in found:
+            found[obj] = names.get(obj, obj.path)
+            with_aliases = obj.is_attribute or obj in exports(MODULES)
             pending += [
                 each
-                for each in _mentioned(one)
+                for each in _mentioned(obj)
                 if each in names or each.module.path in CLIENT_TYPES or (each.is_attribute and with_aliases)
             ]
     return dict(sorted(found.items(), key=lambda item: (item[1].rpartition(".")[2].lower(), item[1])))
 
 
-def is_exception(one: Object) -> bool:
+def is_exception(obj: Object) -> bool:
     """Return whether the object is an exception class."""
-    return isinstance(one, Class) and any(
-        str(base).endswith(("Exception", "Error")) for each in (one, *one.mro()) for base in each.bases
+    return isinstance(obj, Class) and any(
+        str(base).endswith(("Exception", "Error")) for each in (obj, *obj.mro()) for base in each.bases
     )
 
 
@@ -104,12 +104,12 @@ def is_callable_or_property(member: Object) -> bool:
 def constructor(owner: Class) -> Function | None:
     """Return the `__init__` method that the class defines or inherits from another class of Quorate."""
     candidates = (each.members.get("__init__") for each in (owner, *owner.mro()))
-    return next((one for one in candidates if isinstance(one, Function)), None)
+    return next((obj for obj in candidates if isinstance(obj, Function)), None)
 
 
-def _mentioned(one: Object) -> Iterator[Object]:
+def _mentioned(obj: Object) -> Iterator[Object]:
     """Yield Quorate's classes and type aliases that appear in the object's signatures."""
-    for expression in _annotations(one):
+    for expression in _annotations(obj):
         for part in expression.iterate(flat=True) if isinstance(expression, Expr) else ():
             target = find(part.canonical_path) if isinstance(part, ExprName) else None
             if target is None or target.name.startswith("_"):
@@ -119,20 +119,20 @@ def _mentioned(one: Object) -> Iterator[Object]:
                 yield target
 
 
-def _annotations(one: Object) -> Iterator[str | Expr | None]:
-    if isinstance(one, Function):
-        for variant in (one, *(one.overloads or ())):
+def _annotations(obj: Object) -> Iterator[str | Expr | None]:
+    if isinstance(obj, Function):
+        for variant in (obj, *(obj.overloads or ())):
             yield variant.returns
             yield from (parameter.annotation for parameter in variant.parameters)
-    elif isinstance(one, Attribute):
-        if one.parent is not None and one.parent.is_module:
-            yield one.value
-        elif one.annotation is None and isinstance(one.value, ExprCall):
-            yield one.value.function  # The type of `self.schedules = ScheduleCalls(...)`
+    elif isinstance(obj, Attribute):
+        if obj.parent is not None and obj.parent.is_module:
+            yield obj.value
+        elif obj.annotation is None and isinstance(obj.value, ExprCall):
+            yield obj.value.function  # The type of `self.schedules = ScheduleCalls(...)`
         else:
-            yield one.annotation
-    elif isinstance(one, Class):
-        yield from one.bases
-        for member in (*members(one), constructor(one)):
+            yield obj.annotation
+    elif isinstance(obj, Class):
+        yield from obj.bases
+        for member in (*members(obj), constructor(obj)):
             if member is not None:
                 yield from _annotations(member)

@@ -37,25 +37,25 @@ def _node_settings() -> Iterator[str]:
         "overrides the key in the TOML file given with `--config`. In Python, pass the TOML key as a keyword argument to "
         "[`NodeSettings`](api-node.md#quoratenodesettings-class)."
     )
-    options = {one.name: one for one in parameters(dict(commands())["quorate node"])}
-    for one in fields(NodeSettings):
-        if "help" not in one.metadata:
+    options = {parameter.name: parameter for parameter in parameters(dict(commands())["quorate node"])}
+    for setting in fields(NodeSettings):
+        if "help" not in setting.metadata:
             continue
-        option, unit = options[one.name], " seconds" if one.name.endswith("_s") else ""
-        default = "false" if one.default is False else default_of(one.default)
-        facts = [f"Flag `{option.opts[0]}`, environment variable `{option.envvar}`, TOML key `{one.name}`."]
-        if one.default is MISSING:
+        option, unit = options[setting.name], " seconds" if setting.name.endswith("_s") else ""
+        default = "false" if setting.default is False else default_of(setting.default)
+        facts = [f"Flag `{option.opts[0]}`, environment variable `{option.envvar}`, TOML key `{setting.name}`."]
+        if setting.default is MISSING:
             facts.append("Required.")
         elif default:
             facts.append(f"Default: `{default}`{unit}.")
-        elif "default" not in one.metadata["help"].lower():
+        elif "default" not in setting.metadata["help"].lower():
             facts.append("Default: not set.")
-        if choices := one.metadata.get("one_of"):
+        if choices := setting.metadata.get("one_of"):
             facts.append(f"Values: {', '.join(f'`{default_of(choice)}`' for choice in choices)}.")
-        if limits := one.metadata.get("between"):
+        if limits := setting.metadata.get("between"):
             facts.append(f"Range: {' to '.join(map(default_of, limits))}{unit}.")
-        yield f"### `{one.name}`"
-        yield markdown.paragraph(markdown.inline(one.metadata["help"]))
+        yield f"### `{setting.name}`"
+        yield markdown.paragraph(markdown.inline(setting.metadata["help"]))
         yield markdown.bullets(facts)
 
 
@@ -67,10 +67,12 @@ def _task_options() -> Iterator[str]:
         "[`@handler`](api-handlers.md#quoratehandler)."
     )
     items = []
-    for one in TASK_OPTIONS:
-        name = "at" if one.name == "at_ms" else one.name  # Callers pass a datetime, which is stored in milliseconds.
-        default = f" Default: `{one.default!r}`." if one.default else ""
-        items.append(f"`{name}`: {markdown.inline(one.metadata['help'])}{default}")
+    for option in TASK_OPTIONS:
+        name = (
+            "at" if option.name == "at_ms" else option.name
+        )  # Callers pass a datetime, which is stored in milliseconds.
+        default = f" Default: `{option.default!r}`." if option.default else ""
+        items.append(f"`{name}`: {markdown.inline(option.metadata['help'])}{default}")
     yield markdown.bullets(items)
 
 
@@ -80,7 +82,9 @@ def _variables() -> Iterator[str]:
     yield "These variables replace a flag of a command other than `quorate node`:"
     uses: dict[str, list[str]] = {}
     for path, command in commands():
-        for one in parameters(command):
-            if one.envvar and path != "quorate node":
-                uses.setdefault(one.envvar, []).append(f"[`{path} {one.opts[0]}`](cli.md#{markdown.anchor(path)})")
+        for parameter in parameters(command):
+            if parameter.envvar and path != "quorate node":
+                uses.setdefault(parameter.envvar, []).append(
+                    f"[`{path} {parameter.opts[0]}`](cli.md#{markdown.anchor(path)})"
+                )
     yield markdown.bullets(f"`{name}`: {', '.join(links)}" for name, links in sorted(uses.items()))

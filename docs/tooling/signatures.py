@@ -10,77 +10,77 @@ from docs.tooling.public_api import constructor, find, is_callable_or_property, 
 _STARS = {ParameterKind.var_positional: "*", ParameterKind.var_keyword: "**"}
 
 
-def signature(one: Object, name: str, *, with_constructor: bool = True) -> str:
+def signature(obj: Object, name: str, *, with_constructor: bool = True) -> str:
     """Return the object's signature under the given name, or one signature for each overload."""
-    if isinstance(one, Function):
-        keyword = "async def" if "async" in one.labels else "def"
-        marks = [f"@{label}\n" for label in ("classmethod", "staticmethod") if label in one.labels]
-        marks += [f"@{each.value}\n" for each in one.decorators if each.callable_path.startswith("contextlib.")]
-        variants = one.overloads or [one]
+    if isinstance(obj, Function):
+        keyword = "async def" if "async" in obj.labels else "def"
+        decorators = [f"@{label}\n" for label in ("classmethod", "staticmethod") if label in obj.labels]
+        decorators += [f"@{each.value}\n" for each in obj.decorators if each.callable_path.startswith("contextlib.")]
+        variants = obj.overloads or [obj]
         return "\n".join(
-            "".join(marks) + _call(f"{keyword} {name}", each, f" -> {each.returns}" if each.returns else "")
+            "".join(decorators) + _call(f"{keyword} {name}", each, f" -> {each.returns}" if each.returns else "")
             for each in variants
         )
-    if isinstance(one, Class):
-        initializer = constructor(one)
-        if initializer is not None and (with_constructor or "dataclass" in one.labels):
+    if isinstance(obj, Class):
+        initializer = constructor(obj)
+        if initializer is not None and (with_constructor or "dataclass" in obj.labels):
             return _call(f"class {name}", initializer, "")
-        return _class_body(one, name)
-    assert isinstance(one, Attribute)
-    return f"{name}: {one.annotation}" if is_callable_or_property(one) else _assignment(one)
+        return _class_body(obj, name)
+    assert isinstance(obj, Attribute)
+    return f"{name}: {obj.annotation}" if is_callable_or_property(obj) else _assignment(obj)
 
 
 def _call(head: str, function: Function, tail: str) -> str:
     parts: list[str] = []
     previous = None
-    for one in function.parameters:
-        if one.name in ("self", "cls"):
+    for obj in function.parameters:
+        if obj.name in ("self", "cls"):
             continue
-        if previous is ParameterKind.positional_only and one.kind is not previous:
+        if previous is ParameterKind.positional_only and obj.kind is not previous:
             parts.append("/")
-        if one.kind is ParameterKind.keyword_only and previous not in (one.kind, ParameterKind.var_positional):
+        if obj.kind is ParameterKind.keyword_only and previous not in (obj.kind, ParameterKind.var_positional):
             parts.append("*")
-        parts.append(_parameter(one))
-        previous = one.kind
+        parts.append(_parameter(obj))
+        previous = obj.kind
     if previous is ParameterKind.positional_only:
         parts.append("/")
     line = f"{head}({', '.join(parts)}){tail}"
     return line if len(line) <= WIDTH - 20 else "\n".join([f"{head}(", *(f"    {part}," for part in parts), f"){tail}"])
 
 
-def _parameter(one: Parameter) -> str:
-    stars = _STARS.get(one.kind, "") if one.kind else ""
-    annotation = f": {one.annotation}" if one.annotation else ""
-    default = f" = {_value(one.default)}" if one.default is not None and not stars else ""
-    return f"{stars}{one.name}{annotation}{default}"
+def _parameter(obj: Parameter) -> str:
+    stars = _STARS.get(obj.kind, "") if obj.kind else ""
+    annotation = f": {obj.annotation}" if obj.annotation else ""
+    default = f" = {_value(obj.default)}" if obj.default is not None and not stars else ""
+    return f"{stars}{obj.name}{annotation}{default}"
 
 
-def _class_body(one: Class, name: str) -> str:
+def _class_body(obj: Class, name: str) -> str:
     """Return the class statement with its fields, as for an enum, a named tuple or a typed dictionary."""
-    bases = [str(base) for base in one.bases if _is_known(base)]
-    bases += [f"{keyword}={value}" for keyword, value in one.keywords.items()]
+    bases = [str(base) for base in obj.bases if _is_documented_or_external(base)]
+    bases += [f"{keyword}={value}" for keyword, value in obj.keywords.items()]
     fields = [
         f"    {_assignment(each)}"
-        for each in members(one)
+        for each in members(obj)
         if isinstance(each, Attribute) and not is_callable_or_property(each) and _is_field(each)
     ]
     head = f"class {name}({', '.join(bases)})" if bases else f"class {name}"
     return "\n".join([f"{head}:", *fields]) if fields else head
 
 
-def _is_known(base: str | Expr) -> bool:
+def _is_documented_or_external(base: str | Expr) -> bool:
     found = find(base if isinstance(base, str) else base.canonical_path)
     return found is None or found in public_api()
 
 
-def _is_field(one: Attribute) -> bool:
+def _is_field(obj: Attribute) -> bool:
     """Return whether the attribute is declared in the class body, and not assigned in `__init__`."""
-    return "class-attribute" in one.labels or one.value is None
+    return "class-attribute" in obj.labels or obj.value is None
 
 
-def _assignment(one: Attribute) -> str:
-    annotation = f": {one.annotation}" if one.annotation else ""
-    return f"{one.name}{annotation}" + ("" if one.value is None else f" = {_value(one.value)}")
+def _assignment(obj: Attribute) -> str:
+    annotation = f": {obj.annotation}" if obj.annotation else ""
+    return f"{obj.name}{annotation}" + ("" if obj.value is None else f" = {_value(obj.value)}")
 
 
 def _value(value: str | Expr) -> str:

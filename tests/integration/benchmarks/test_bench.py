@@ -24,7 +24,7 @@ TINY = ledger.Plan(runs=1, claims_s=0.2, other_s=0.1, idle_s=0.1, stall_s=0.1)
 
 def test_ledger_benchmark_runs_every_workload_on_three_nodes(tmp_path: Path) -> None:
     values = ledger.Values(list)
-    ledger.measure_own(TINY, tmp_path / "own", values)
+    ledger.measure_quorate(TINY, tmp_path / "own", values)
     assert values["failed_calls"] == [0]
     assert min(values["claims_per_s_64"] + values["claims_per_s_64_follower"]) > 0
     assert min(values["marks_per_s"] + values["marks_per_s_interleaved"]) > 0
@@ -38,7 +38,7 @@ def test_ledger_benchmark_runs_on_stock_pysyncobj(tmp_path: Path) -> None:
 
 
 def test_nodes_start_from_a_generated_ledger(tmp_path: Path) -> None:
-    group = NodeGroup(ledger.OWN, tmp_path / "big", str(ledger.SNAPSHOT_NEVER_S))
+    group = NodeGroup(ledger.QUORATE_NODE, tmp_path / "big", str(ledger.SNAPSHOT_NEVER_S))
     sections = big_ledger(dense=1000, scattered=100)
     for address in group.addresses:
         put_on_disk(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
@@ -48,7 +48,7 @@ def test_nodes_start_from_a_generated_ledger(tmp_path: Path) -> None:
 
 
 def test_failover_benchmark_measures_the_outage_after_a_leader_kill(tmp_path: Path) -> None:
-    [silence] = failover.own_silences(1, tmp_path / "failover")
+    [silence] = failover.ledger_downtimes(1, tmp_path / "failover")
     assert 0 < silence < failover.ANSWER_WITHIN_S
 
 
@@ -83,7 +83,7 @@ def test_calls_over_grpc_are_counted_when_they_succeed_and_when_they_fail() -> N
 def test_latency_benchmark_measures_the_time_from_submit_to_start(kafka: str, tmp_path: Path) -> None:
     plan = latency.Plan(runs=1, seconds=0.3, nodes=(1,))
     values = latency.Values(list)
-    latency.measure_own(plan, 1, tmp_path / "latency", kafka, values)
+    latency.measure_quorate(plan, 1, tmp_path / "latency", kafka, values)
     assert values["start_p99_ms_200"][0] >= values["start_p50_ms_200"][0] > 0
     assert values["start_p50_ms_1000"][0] > 0
     assert not (tmp_path / "latency" / "cluster").exists()

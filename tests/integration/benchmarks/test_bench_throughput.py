@@ -8,13 +8,13 @@ import pytest
 
 from bench import submit
 from bench.ceiling import ceiling_tasks_per_s
-from bench.workloads.drain import Queue, drain
+from bench.workloads.drain import Backlog, drain
 
 pytestmark = pytest.mark.integration
 
 
 def test_a_node_drains_a_prefilled_queue(kafka: str, tmp_path: Path) -> None:
-    drained = drain(kafka, tmp_path / "one", Queue(nodes=1, workers=2, tasks=20_000))
+    drained = drain(kafka, tmp_path / "one", Backlog(nodes=1, workers=2, tasks=20_000))
     assert drained.tasks_per_s > 0
     assert drained.cpu_us_per_task > 0
 

@@ -9,7 +9,7 @@ import pytest
 
 from bench import lanes, latency
 from bench.harness.measurement import report
-from bench.harness.moments import Event, Moment, note, read_moments
+from bench.harness.moments import Event, EventRecord, read_events, record_event
 from bench.workloads.flood import Flood, long_work, read_flood, throughput_kept
 
 pytestmark = pytest.mark.unit
@@ -25,21 +25,21 @@ def flood(longs: list[tuple[float, float | None]], *, ended: float = 10.0, submi
 
 def test_moments_come_back_as_they_were_noted_and_half_a_record_is_left_out(tmp_path: Path) -> None:
     file = tmp_path / "moments"
-    note(str(file), Event.LONG_STARTED, 7)
-    note(str(file), Event.LONG_ENDED, 7)
+    record_event(str(file), Event.LONG_STARTED, 7)
+    record_event(str(file), Event.LONG_ENDED, 7)
     file.write_bytes(file.read_bytes() + b"\x00" * 5)
-    seen = read_moments(file)
+    seen = read_events(file)
     assert [(one.event, one.number) for one in seen] == [(Event.LONG_STARTED, 7), (Event.LONG_ENDED, 7)]
     assert seen[0].at_ns <= seen[1].at_ns
-    assert read_moments(tmp_path / "none") == []
+    assert read_events(tmp_path / "none") == []
 
 
 def test_a_wait_runs_from_the_submit_call_to_the_first_start() -> None:
     # Given short tasks submitted at 1 s and 2 s, the first of which ran twice
     moments = [
-        Moment(Event.SHORT_STARTED, 11 * S, 11 * S + S // 2),
-        Moment(Event.SHORT_STARTED, 12 * S, 15 * S),
-        Moment(Event.SHORT_STARTED, 11 * S, 16 * S),
+        EventRecord(Event.SHORT_STARTED, 11 * S, 11 * S + S // 2),
+        EventRecord(Event.SHORT_STARTED, 12 * S, 15 * S),
+        EventRecord(Event.SHORT_STARTED, 11 * S, 16 * S),
     ]
 
     # When they are read
@@ -51,7 +51,7 @@ def test_a_wait_runs_from_the_submit_call_to_the_first_start() -> None:
 
 
 def test_a_task_that_has_not_started_has_waited_until_the_end() -> None:
-    late = Moment(Event.SHORT_STARTED, 12 * S, 21 * S)
+    late = EventRecord(Event.SHORT_STARTED, 12 * S, 21 * S)
     found = read_flood([late], shorts=[11 * S, 12 * S], longs=0, began_ns=10 * S, ended_ns=20 * S)
     assert (found.waits_s(), found.not_started) == ([8.0, 9.0], 2)
 
@@ -79,9 +79,9 @@ def test_a_flood_is_not_over_while_tasks_wait_even_if_none_runs() -> None:
 
 
 def test_lanes_and_latency_report_each_figure_of_their_rows_without_a_broker() -> None:
-    figures = lanes.own_figures(lanes.Values(list), "no broker: no Java")
+    figures = lanes.quorate_figures(lanes.Values(list), "no broker: no Java")
     assert figures.keys() >= LANES_FIGURES
     assert figures["short_wait_p99_ms"]["why"] == "no broker: no Java"
-    figures = latency.own_figures(latency.Values(list), "no broker: no Java")
+    figures = latency.quorate_figures(latency.Values(list), "no broker: no Java")
     assert figures.keys() >= LATENCY_FIGURES
     assert json.loads(report("latency", 1, figures, {}))["figures"]["start_p50_ms_200"]["median"] is None

@@ -10,10 +10,10 @@ from concurrent.futures import Future
 import pytest
 
 from bench import failover, ledger
-from bench.harness.callers import Answered, closed_loop, percentile, windowed
+from bench.harness.callers import CallResults, closed_loop, percentile, windowed
 from bench.harness.measurement import figure, report
 from bench.peers.etcd import MISSING, put_requests
-from bench.workloads.failover_tasks import Failover, judge_failover
+from bench.workloads.failover_tasks import Failover, evaluate_failover
 
 pytestmark = pytest.mark.unit
 
@@ -49,7 +49,7 @@ def test_a_time_meets_its_target_from_below() -> None:
 
 
 def test_a_figure_without_values_says_why() -> None:
-    one = figure([], "s", 3.0, why="no disk")
+    one = figure([], "s", 3.0, skip_reason="no disk")
     assert (one["median"], one["met"], one["why"]) == (None, None, "no disk")
 
 
@@ -59,7 +59,7 @@ def test_a_percentile_is_a_value_that_was_measured() -> None:
 
 
 def test_the_longest_gap_is_found_whoever_was_answered() -> None:
-    answered = Answered.of(2.0, [1.0, 0.1, 1.1], [0.2, 0.1, 0.3], failed=0)
+    answered = CallResults.of(2.0, [1.0, 0.1, 1.1], [0.2, 0.1, 0.3], failed=0)
     assert answered.longest_gap_s == pytest.approx(0.9)
     assert answered.latencies_s == [0.1, 0.2, 0.3]
 
@@ -111,7 +111,7 @@ def test_the_ledger_reports_each_figure_of_its_row_without_etcd() -> None:
     stock["calls_per_s_64"].append(5.0)
 
     # When they are reported
-    figures = ledger.own_figures(own, nothing, stock)
+    figures = ledger.quorate_figures(own, nothing, stock)
     peers = {"stock_pysyncobj": ledger.peer_figures(stock)}
     said = json.loads(report("ledger", 1, figures, peers))
 
@@ -137,7 +137,7 @@ def test_a_failover_is_judged_by_what_was_asked_after_the_kill() -> None:
     answers = [(9.9, 9.91), (9.99, 10.01), (10.0, 10.4), (10.1, 10.3)]
 
     # When it is judged
-    found = judge_failover(answers, asked_at, runs, killed_at=10.0, tasks_per_s=1.0)
+    found = evaluate_failover(answers, asked_at, runs, killed_at=10.0, tasks_per_s=1.0)
 
     # Then answers to what was asked before do not count, and the slowest partition does
     assert found.submits_answered_again_s == pytest.approx(0.3)

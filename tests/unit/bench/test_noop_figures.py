@@ -6,15 +6,15 @@ import pytest
 
 from bench.noop import Round, figures_of
 from bench.peers.python_peers import PEERS
-from bench.workloads.drain import Drained
+from bench.workloads.drain import DrainResult
 
 pytestmark = pytest.mark.unit
 
 
 def a_round(own: float, ceiling: float, peers: dict[str, float | str]) -> Round:
     return Round(
-        one=Drained(tasks_per_s=own, cpu_us_per_task=9.0),
-        three=Drained(tasks_per_s=2 * own, cpu_us_per_task=10.0),
+        one_node=DrainResult(tasks_per_s=own, cpu_us_per_task=9.0),
+        three_nodes=DrainResult(tasks_per_s=2 * own, cpu_us_per_task=10.0),
         ceiling=ceiling,
         executor=1.0,
         pool=1.0,
