@@ -95,6 +95,6 @@ class WakeupChains:
                 chain[0].wake()
 
     def before_wait(self, wait_s: float, now: float) -> float:
-        """Call `wake_chains`, and return how long the Raft thread may sleep, which is shorter while chains are running."""
+        """Call `wake_chains`, and return how long the Raft thread may sleep, which is less while chains are running."""
         self.wake_chains(now)
         return min(wait_s, STALL_S) if self._chains else wait_s

@@ -1,5 +1,7 @@
 """The handshake messages, and the rules that decide whether a connection becomes a link (pure).
 
+A *link* is an established connection between two Raft nodes, and each pair of nodes has at most one.
+
 The dialing node sends a hello, the other answers with a welcome or a refusal with a reason, and the first confirms. The
 accepting node keeps its existing link until the confirmation arrives, so a handshake that loses a race or never
 finishes cannot disturb a working link.

@@ -1,5 +1,7 @@
 """Turns connections into links: accepts them, runs the handshake and enforces its deadline (shell).
 
+A *link* is a connection between two Raft nodes that has completed the handshake in `handshake.py`.
+
 Unidentified connections are cheap, because their number, frame size and duration (2 s) are limited. Where possible, a
 refused peer is sent the reason, so that both nodes log the same message. The logging is rate-limited.
 """
@@ -99,7 +101,10 @@ class LinkSetup:
             except OSError as error:
                 self._accept_at = now + ACCEPT_PAUSE_S
                 self._selector.unregister(self._listener.sock)
-                detail = f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; raise the limit of open files"
+                detail = (
+                    f"not accepting connections for {ACCEPT_PAUSE_S:g} s: {error.strerror}; "
+                    "raise the limit of open files"
+                )
                 self.log_problem(self._own.node, Reason.TOO_MANY, detail)
                 return
             if accepted is None:
