@@ -68,9 +68,8 @@ def _task_options() -> Iterator[str]:
     )
     items = []
     for option in TASK_OPTIONS:
-        name = (
-            "at" if option.name == "at_ms" else option.name
-        )  # Callers pass a datetime, which is stored in milliseconds.
+        # Callers pass a datetime as `at`, which is stored in milliseconds.
+        name = "at" if option.name == "at_ms" else option.name
         default = f" Default: `{option.default!r}`." if option.default else ""
         items.append(f"`{name}`: {markdown.inline(option.metadata['help'])}{default}")
     yield markdown.bullets(items)

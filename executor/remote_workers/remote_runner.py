@@ -23,7 +23,7 @@ from quorate.executor.remote_workers.wire import PROTOCOL, as_messages, run_mess
 from quorate.executor.remote_workers.worker_stream import WorkerStream
 from quorate.executor.runners.messages import ResultRow
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import KillReason, verdicts_on
+from quorate.executor.runners.verdicts import KillReason, statuses_after_exit
 from quorate.executor.task import Form, Status, Task
 
 DISCONNECT_GRACE_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
@@ -139,7 +139,7 @@ class RemoteRunner(Runner):
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Treat every unanswered task as started, because the worker's progress is unknown."""
         numbers = list(unanswered)
-        return verdicts_on(numbers, last_started=0, running=numbers, killed=self.killed)
+        return statuses_after_exit(numbers, last_started=0, running=numbers, killed=self.killed)
 
     @property
     def how_it_ended(self) -> str:

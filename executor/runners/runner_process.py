@@ -21,7 +21,7 @@ from quorate.executor.ipc.worker_spec import fork_request
 from quorate.executor.runners.channel import Channel
 from quorate.executor.runners.fork_server_client import Forked, ForkServerClient
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import LEASE_EXPIRED, KillReason, verdicts_on
+from quorate.executor.runners.verdicts import LEASE_EXPIRED, KillReason, statuses_after_exit
 from quorate.executor.system.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.task import Form, LogForm, Status, Task
 
@@ -132,7 +132,9 @@ class RunnerProcess(Runner):
         running = {number for number, _ in self.running()}
         if self.killed is None and self.table.was_killed_for_lease:
             self.killed = LEASE_EXPIRED
-        return verdicts_on(unanswered, last_started=self.table.last_started, running=running, killed=self.killed)
+        return statuses_after_exit(
+            unanswered, last_started=self.table.last_started, running=running, killed=self.killed
+        )
 
     @property
     def how_it_ended(self) -> str:

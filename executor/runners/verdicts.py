@@ -31,7 +31,7 @@ LEASE_EXPIRED = KillReason(
 )
 
 
-def verdicts_on(
+def statuses_after_exit(
     unanswered: Iterable[int], *, last_started: int, running: Collection[int], killed: KillReason | None
 ) -> list[tuple[int, Status]]:
     """Return a status for each unanswered task. All of the runner's messages must have been read.

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
-from quorate.executor.runners.verdicts import KillReason, verdicts_on
+from quorate.executor.runners.verdicts import KillReason, statuses_after_exit
 from quorate.executor.task import Status
 
 pytestmark = pytest.mark.unit
@@ -66,7 +66,9 @@ def test_a_death_charges_what_ran_and_nothing_else(life: tuple[int, int, list[in
     runner = live(life)
     unanswered = [number for number in runner.sent if number not in runner.answered]
     running = {number for number, _ in runner.table.running()}
-    verdicts = dict(verdicts_on(unanswered, last_started=runner.table.last_started, running=running, killed=None))
+    verdicts = dict(
+        statuses_after_exit(unanswered, last_started=runner.table.last_started, running=running, killed=None)
+    )
     assert list(verdicts) == unanswered
     for number, status in verdicts.items():
         if number in runner.running:
@@ -86,7 +88,9 @@ def test_a_kill_because_of_one_task_charges_only_that_one_and_only_if_it_still_r
     unanswered = [number for number in runner.sent if number not in runner.answered]
     running = {number for number, _ in runner.table.running()}
     killed = KillReason(number=100 + culprit, status=status, why="")
-    verdicts = dict(verdicts_on(unanswered, last_started=runner.table.last_started, running=running, killed=killed))
+    verdicts = dict(
+        statuses_after_exit(unanswered, last_started=runner.table.last_started, running=running, killed=killed)
+    )
     charged = {number for number, verdict in verdicts.items() if verdict not in (Status.LOST, Status.RETURNED)}
     assert charged == {100 + culprit} & runner.running.keys()
     assert all(verdicts[number] is status for number in charged)
@@ -96,5 +100,5 @@ def test_a_kill_because_of_one_task_charges_only_that_one_and_only_if_it_still_r
 
 def test_a_runner_ended_because_of_no_task_charges_nobody() -> None:
     killed = KillReason(number=None, status=Status.LOST, why="the executor stopped")
-    verdicts = verdicts_on([4, 5, 6], last_started=5, running={5}, killed=killed)
+    verdicts = statuses_after_exit([4, 5, 6], last_started=5, running={5}, killed=killed)
     assert verdicts == [(4, Status.LOST), (5, Status.LOST), (6, Status.RETURNED)]
