@@ -1,4 +1,4 @@
-"""What handlers can do to their process, and who pays: only the task that did it; neighbours that had not begun go on as if nothing was."""
+"""When a handler crashes or blocks its worker, only that task is charged, and unstarted tasks run normally."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Make = Callable[..., Desk]
 
 
 def settle_as_brief(one: Desk, handler: str, *args: object) -> None:
-    """Enough runs that tasks of it travel in batches."""
+    """Run the handler often enough that its tasks are sent in batches."""
     for seq in one.offer_many(handler, [args] * 1000):
         assert one.outcome(seq).status is Status.DONE
 
@@ -27,7 +27,7 @@ def settle_as_brief(one: Desk, handler: str, *args: object) -> None:
 @pytest.mark.parametrize(
     ("handler", "how"), [("segfault", "SIGSEGV"), ("leave_at_once", "exit code 7"), ("close_everything", "ended")]
 )
-def test_a_crash_costs_its_own_task_and_says_how(desk: Make, handler: str, how: str) -> None:
+def test_a_crash_costs_only_its_own_task_and_reports_the_cause(desk: Make, handler: str, how: str) -> None:
     one = desk()
     died = one.run(handler)
     assert (died.status, how in (died.error or "")) == (Status.DIED, True), died
@@ -36,7 +36,7 @@ def test_a_crash_costs_its_own_task_and_says_how(desk: Make, handler: str, how: 
     assert one.executor.statistics().died == 1
 
 
-def test_in_a_batch_only_the_culprit_pays_and_what_had_not_begun_is_run(desk: Make) -> None:
+def test_a_crash_in_a_batch_charges_only_the_culprit_and_later_tasks_still_run(desk: Make) -> None:
     one = desk()
     settle_as_brief(one, "brief", 0, -1)
     # When
@@ -48,7 +48,7 @@ def test_in_a_batch_only_the_culprit_pays_and_what_had_not_begun_is_run(desk: Ma
     assert set(statuses[31:]) == {Status.DONE}
 
 
-def test_a_kill_from_outside_costs_what_ran_there_only(desk: Make, tmp_path: Path) -> None:
+def test_a_kill_from_outside_fails_only_the_task_in_that_worker(desk: Make, tmp_path: Path) -> None:
     one = desk(2)
     runs = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
@@ -61,13 +61,13 @@ def test_a_kill_from_outside_costs_what_ran_there_only(desk: Make, tmp_path: Pat
     assert statuses == [Status.DIED, Status.DONE]
 
 
-def test_a_copy_that_a_handler_forks_answers_nothing_and_ends_with_the_handler(desk: Make) -> None:
+def test_a_forked_copy_that_returns_from_the_handler_reports_nothing(desk: Make) -> None:
     one = desk()
     assert one.value("fork_and_leave", "") == "original"
     assert one.value("add", 1, 2) == 3
 
 
-def test_a_copy_that_outlives_its_runner_does_not_hide_the_death(desk: Make, tmp_path: Path) -> None:
+def test_a_forked_copy_that_outlives_its_worker_does_not_hide_the_death(desk: Make, tmp_path: Path) -> None:
     one = desk()
     died = one.run("fork_and_stay", str(tmp_path / "go"))
     (tmp_path / "go").touch()
@@ -75,8 +75,8 @@ def test_a_copy_that_outlives_its_runner_does_not_hide_the_death(desk: Make, tmp
     assert one.value("add", 1, 2) == 3
 
 
-def test_a_crash_in_a_process_of_threads_charges_all_that_ran_there(desk: Make, tmp_path: Path) -> None:
-    """Nobody can tell which of them did it."""
+def test_a_crash_in_a_thread_worker_charges_all_its_running_tasks(desk: Make, tmp_path: Path) -> None:
+    """The executor cannot know which of them caused it."""
     one = desk()
     neighbour = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
@@ -84,7 +84,7 @@ def test_a_crash_in_a_process_of_threads_charges_all_that_ran_there(desk: Make, 
     assert one.outcome(neighbour).status is Status.DIED
 
 
-def test_who_died_twice_in_company_runs_alone(desk: Make) -> None:
+def test_a_task_that_died_twice_in_a_shared_worker_runs_alone(desk: Make) -> None:
     one = desk()
     one.run("crash_in_thread")
     alone = one.offer("crash_in_thread", attempt=3)
@@ -93,7 +93,7 @@ def test_who_died_twice_in_company_runs_alone(desk: Make) -> None:
     assert reasons, one.executor.reasons()
 
 
-def test_a_deaf_thread_is_given_up_and_its_process_goes_on(desk: Make, tmp_path: Path) -> None:
+def test_an_uninterruptible_thread_is_abandoned_and_its_worker_continues(desk: Make, tmp_path: Path) -> None:
     one = desk()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
@@ -103,9 +103,7 @@ def test_a_deaf_thread_is_given_up_and_its_process_goes_on(desk: Make, tmp_path:
     assert one.outcome(first).status is Status.DONE
 
 
-def test_a_process_with_too_many_deaf_threads_is_replaced_and_what_runs_there_may_finish(
-    desk: Make, tmp_path: Path
-) -> None:
+def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(desk: Make, tmp_path: Path) -> None:
     one = desk()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
@@ -121,7 +119,7 @@ def test_a_process_with_too_many_deaf_threads_is_replaced_and_what_runs_there_ma
     await_that(lambda: not is_alive(runner.pid), "its process was kept")
 
 
-def test_who_holds_the_event_loop_pays_and_its_neighbours_do_not(desk: Make, tmp_path: Path) -> None:
+def test_only_the_task_that_blocks_the_event_loop_is_charged(desk: Make, tmp_path: Path) -> None:
     one = desk()
     neighbour = one.offer("wait_in_loop", str(tmp_path / "never"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
@@ -130,7 +128,7 @@ def test_who_holds_the_event_loop_pays_and_its_neighbours_do_not(desk: Make, tmp
     assert one.outcome(neighbour).status is Status.LOST
 
 
-def test_a_runner_is_replaced_when_it_has_run_as_many_tasks_as_its_handler_allows(desk: Make) -> None:
+def test_a_worker_is_recycled_after_recycle_after_tasks(desk: Make) -> None:
     one = desk()
     pids = [one.value("worn") for _ in range(25)]
     assert len(set(pids)) >= 3
@@ -151,7 +149,7 @@ def test_a_runner_that_grows_is_replaced_without_losing_a_task(desk: Make) -> No
     assert any("MB" in reason.why for reason in one.executor.reasons()), one.executor.reasons()
 
 
-def test_a_module_that_breaks_later_is_tried_again_more_and_more_rarely_and_says_why(
+def test_a_module_that_breaks_later_is_reloaded_with_backoff_and_a_reason(
     desk: Make, tmp_path: Path, module: str
 ) -> None:
     one = desk()
@@ -175,7 +173,7 @@ def test_the_fork_server_may_die_and_runners_are_still_replaced(desk: Make) -> N
     one = desk()
     before = one.pids()
     for _ in range(3):
-        # A worker that the last one had forked before it was killed may answer before the next one is there.
+        # A worker forked by the previous fork server may run the task before the next fork server exists.
         await_that(lambda: one.executor.fork_server_pid is not None, "there is no fork server")
         kill(one.executor.fork_server_pid)
         for pid in one.pids():
@@ -184,8 +182,8 @@ def test_the_fork_server_may_die_and_runners_are_still_replaced(desk: Make) -> N
     assert not before & one.pids()
 
 
-def test_a_warm_spare_takes_over_at_once(desk: Make, tmp_path: Path, module: str) -> None:
-    """Its module takes for ever to load from now on, so who answers after the kill was there before."""
+def test_a_warm_spare_takes_over_immediately(desk: Make, tmp_path: Path, module: str) -> None:
+    """The module no longer finishes loading, so any worker that runs a task after the kill existed before it."""
     one = desk()
     assert one.value("add", 1, 2) == 3
 
@@ -202,8 +200,8 @@ def test_a_warm_spare_takes_over_at_once(desk: Make, tmp_path: Path, module: str
     assert ready() == 2
 
 
-def test_when_the_program_is_killed_nothing_of_it_stays(tmp_path: Path, module: str) -> None:
-    """Also not a runner that hangs in C code or ignores everything, nor the fork server."""
+def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: str) -> None:
+    """This includes the fork server, and workers that hang in C code or ignore interrupts."""
     program = os.fork()
     if program == 0:
         try:
@@ -228,7 +226,7 @@ def test_when_the_program_is_killed_nothing_of_it_stays(tmp_path: Path, module: 
 
 
 def test_a_handler_that_turns_long_does_not_keep_short_ones_waiting(desk: Make, tmp_path: Path) -> None:
-    """Each of them blocks a worker for as long as the test likes; others run all the same, and the label says why."""
+    """The long tasks block their workers until the test releases them, and are relabeled meanwhile."""
     one = desk(2)
     stuck = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(6)]
     await_file(tmp_path / "started0")

@@ -1,6 +1,6 @@
-"""Whose fault it is decides what ends: a runner that talks nonsense ends alone; a fault of the executor itself ends it, aloud.
+"""A worker that sends invalid messages is killed alone, while an internal error stops the executor and is logged.
 
-Either way each task has its one outcome.
+In both cases, every task gets exactly one outcome.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Make = Callable[..., Desk]
     ("part", "name"),
     [(Labels, "observe"), (Sender, "ended"), (Backlog, "offer"), (Scheduler, "tick"), (Scheduler, "rooms")],
 )
-def test_a_fault_of_the_executor_stops_it_aloud_and_every_task_gets_an_outcome(
+def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     desk: Make,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -98,7 +98,7 @@ def talk(message):
     ],
     ids=repr,
 )
-def test_a_runner_that_talks_nonsense_is_ended_alone(
+def test_an_invalid_message_kills_only_the_worker_that_sent_it(
     tmp_path: Path,
     module: str,
     monkeypatch: pytest.MonkeyPatch,

@@ -1,7 +1,7 @@
-"""kill -9 of runners, hundreds of times, while tasks flow: none is lost, and nobody pays but what ran where it struck.
+"""Kills workers hundreds of times under load: no task is lost, and only the task that was running is charged.
 
-Each task writes a line when it begins and one when it ends into a file that outlives its process; these lines are the witness. Only the
-last task that a killed process began may pay.
+Each task appends a line to a shared file when it starts and when it ends. These lines show which task a killed process
+started last, and only that task may be charged.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def work(seq, path, busy_s):
 
 
 class Stream:
-    """Keeps tasks flowing; what died is offered again under a new seq, as its owner would do."""
+    """Keeps the executor busy by offering a new task for each one that ends."""
 
     def __init__(self, module: str, witness: Path, busy_s: float) -> None:
         self.executor = Executor([module], workers=1, on_outcomes=self._take)
@@ -84,7 +84,7 @@ class Stream:
 
 
 @pytest.mark.parametrize("busy_s", [0.0, 0.003], ids=["brief tasks in batches", "one task at a time"])
-def test_two_hundred_kills_lose_nothing_and_charge_no_innocent(
+def test_repeated_worker_kills_lose_no_task_and_charge_only_the_running_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, busy_s: float
 ) -> None:
     (tmp_path / "handlers_under_kill.py").write_text(HANDLERS)
@@ -95,7 +95,7 @@ def test_two_hundred_kills_lose_nothing_and_charge_no_innocent(
     killed: set[int] = set()
     stream.begin()
     try:
-        # When: any runner, busy or idle, of the reserve or of those for long work, also one that is just starting
+        # When random workers are killed, whether busy, idle, reserved or still starting
         for _ in range(KILLS):
             pids: list[int] = []
 
@@ -124,12 +124,12 @@ def test_two_hundred_kills_lose_nothing_and_charge_no_innocent(
             pid = int(re.findall(r"process (\d+) ended", outcome.error or "")[0])
             died[pid] += 1
             assert pid in killed, (seed, outcome)
-            # Struck in its slot: it was the last to begin there, or about to write that it begins.
+            # It was the last task to start in that process, or was about to write its start line.
             assert last_begun.get(pid) == outcome.seq or (outcome.seq, pid) not in begun, (seed, outcome)
         elif outcome.status is Status.LOST:
             pid = int(re.findall(r"process (\d+) ended", outcome.error or "")[0])
             assert pid in killed, (seed, outcome)
-            # It had ended there, or was struck between the two words by which a runner says that it begins.
+            # It had finished there, or the kill came between the two writes that record a start in the slot table.
             assert (outcome.seq, pid) in ended or (outcome.seq, pid) not in begun, (seed, outcome)
         else:
             assert runs[outcome.seq] == 1, (seed, outcome)

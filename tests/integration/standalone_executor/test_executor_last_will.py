@@ -1,4 +1,4 @@
-"""The last will of a program: run when it has died and nothing of it is left, by what outlives it; else not at all."""
+"""Tests the last will: a command that the fork server runs once the program has died and all its workers are gone."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.integration.standalone_executor.executor_desk import Desk, await_file
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
-# Writes down which of the processes in the file "pids" are there: what is dead and not yet reaped is not.
+# Records which processes in the file "pids" are still alive. Zombies count as dead.
 WILL = """
 import os, pathlib, sys
 folder = pathlib.Path(sys.argv[1])
@@ -38,7 +38,7 @@ def will(folder: Path, name: str) -> list[str]:
 
 
 class Apart:
-    """Another process that lives so, until it is killed. `pids`: of what it says that it has started."""
+    """A forked process that calls `live` and then waits to be killed. `pids` holds what `live` returned."""
 
     def __init__(self, folder: Path, live: Callable[[], list[int]]) -> None:
         self._is_over = False
@@ -79,7 +79,7 @@ def live_apart(tmp_path: Path) -> Iterator[LiveApart]:
 
 
 def begin_what_cannot_end_itself(one: Desk, folder: Path) -> list[int]:
-    """Runners with a handler that ignores everything, and with one that holds the interpreter."""
+    """Start one task that ignores interrupts and one that holds the GIL. Return the workers' process IDs."""
     one.offer("deaf", str(folder / "started"), str(folder / "never"))
     one.offer("keep_the_interpreter", str(folder / "started too"))
     await_file(folder / "started")
@@ -87,7 +87,7 @@ def begin_what_cannot_end_itself(one: Desk, folder: Path) -> list[int]:
     return list(one.pids())
 
 
-def test_it_is_executed_once_when_the_program_was_killed_and_no_runner_is_left(
+def test_last_will_runs_once_after_the_program_and_its_workers_are_dead(
     tmp_path: Path, module: str, live_apart: LiveApart
 ) -> None:
     def live() -> list[int]:
@@ -104,7 +104,7 @@ def test_it_is_executed_once_when_the_program_was_killed_and_no_runner_is_left(
     assert (tmp_path / "executed").read_text() == "last []\n"
 
 
-def test_it_is_not_executed_when_the_executor_stops_or_when_it_was_withdrawn(tmp_path: Path, module: str) -> None:
+def test_last_will_does_not_run_after_a_stop_or_a_withdrawal(tmp_path: Path, module: str) -> None:
     (tmp_path / "pids").touch()
     for withdraw in (False, True):
         one = Desk([module])
@@ -118,7 +118,7 @@ def test_it_is_not_executed_when_the_executor_stops_or_when_it_was_withdrawn(tmp
         assert not (tmp_path / "executed").exists()
 
 
-def test_a_second_fork_server_executes_none_as_it_cannot_know_of_the_runners_of_the_first(
+def test_a_replacement_fork_server_runs_no_last_will_because_it_cannot_track_earlier_workers(
     tmp_path: Path, module: str, live_apart: LiveApart
 ) -> None:
     def live() -> list[int]:
@@ -143,10 +143,10 @@ def test_a_second_fork_server_executes_none_as_it_cannot_know_of_the_runners_of_
     assert not (tmp_path / "executed").exists()
 
 
-def test_it_waits_for_the_end_of_a_program_whose_socket_is_closed_already(
+def test_last_will_waits_for_the_program_to_exit_even_after_its_socket_closes(
     tmp_path: Path, live_apart: LiveApart
 ) -> None:
-    """A socket may be lost in many ways; as long as the process is there, whatever else it does is its own."""
+    """A closed socket does not prove that the program is dead."""
 
     def live() -> list[int]:
         server = ForkServerClient()
@@ -157,11 +157,12 @@ def test_it_waits_for_the_end_of_a_program_whose_socket_is_closed_already(
     program = live_apart(live)
     (fork_server,) = program.pids
     await_that(lambda: not sockets(fork_server), "it does not let go")
-    for _ in range(3):  # long enough for one that does not wait to show itself
+    for _ in range(3):  # gives a fork server that does not wait time to run the will too early
         subprocess.run(will(tmp_path / "elsewhere", "check"), stderr=subprocess.DEVNULL, check=False)
     program.end()
     await_that(lambda: (tmp_path / "executed").exists() and (tmp_path / "executed").read_text(), "no will")
-    assert (tmp_path / "executed").read_text() == f"late [{str(fork_server)!r}]\n"  # it is what runs the will now
+    # the fork server itself runs the will
+    assert (tmp_path / "executed").read_text() == f"late [{str(fork_server)!r}]\n"
 
 
 def sockets(pid: int) -> list[str]:

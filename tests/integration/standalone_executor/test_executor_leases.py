@@ -1,4 +1,4 @@
-"""Tasks with a lease, as their owner sees them: none runs without its lease, and what is told of one is told when nothing of it runs."""
+"""A leased task never runs without its lease, and the executor reports its outcome only once it has really stopped."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ Make = Callable[..., Desk]
 
 
 def hold(one: Desk, lease: int = LEASE, for_s: float = FAR_S) -> float:
-    """Holds it once; the hour."""
+    """Hold the lease for `for_s` seconds, and return its deadline."""
     until_s = time.monotonic() + for_s
     one.executor.hold(lease, until_s)
     return until_s
 
 
 def begin(one: Desk, handler: str, folder: Path, name: str, *, lease: int) -> int:
-    """A task that runs until the file "go" appears."""
+    """Start a task that runs until the file "go" exists, and return its sequence number."""
     seq = one.offer(handler, str(folder / "go"), str(folder / name), lease=lease)
     await_file(folder / name)
     return seq
 
 
 @pytest.mark.parametrize("handler", ["add", "later"])
-def test_what_has_no_lease_that_is_held_comes_back(desk: Make, handler: str) -> None:
+def test_a_task_whose_lease_is_not_held_is_returned(desk: Make, handler: str) -> None:
     one = desk()
     arguments = (1, 2) if handler == "add" else (3,)
     assert one.run(handler, *arguments, lease=LEASE).status is Status.RETURNED
@@ -50,7 +50,7 @@ def test_what_has_no_lease_that_is_held_comes_back(desk: Make, handler: str) -> 
     assert one.value(handler, *arguments) == 3
 
 
-def test_runners_that_are_born_later_know_the_lease_too(desk: Make) -> None:
+def test_replacement_workers_know_the_lease(desk: Make) -> None:
     one = desk()
     hold(one)
     before = one.pids()
@@ -61,7 +61,7 @@ def test_runners_that_are_born_later_know_the_lease_too(desk: Make) -> None:
 
 
 @pytest.mark.parametrize("handler", WAITS)
-def test_when_the_lease_is_renewed_no_more_what_runs_ends_before_its_hour_and_is_nobodys_fault(
+def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
     desk: Make, tmp_path: Path, handler: str
 ) -> None:
     one = desk(3)
@@ -77,12 +77,12 @@ def test_when_the_lease_is_renewed_no_more_what_runs_ends_before_its_hour_and_is
     (tmp_path / "go").touch()
     assert one.outcome(free).status is Status.DONE
     assert one.executor.statistics().died == 0
-    # And with a new hour all goes on
+    # And tasks run again once the lease is renewed
     hold(one)
     assert one.outcome(begin(one, handler, tmp_path, "again", lease=LEASE)).status is Status.DONE
 
 
-def test_a_handler_that_holds_the_interpreter_is_ended_in_time_too(desk: Make, tmp_path: Path) -> None:
+def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(desk: Make, tmp_path: Path) -> None:
     one = desk()
     until_s = hold(one, for_s=SOON_S)
     seq = one.offer("keep_the_interpreter", str(tmp_path / "started"), lease=LEASE)
@@ -91,9 +91,7 @@ def test_a_handler_that_holds_the_interpreter_is_ended_in_time_too(desk: Make, t
     assert time.monotonic() < until_s
 
 
-def test_another_lease_sends_back_what_waits_for_the_old_one_and_ends_what_runs_under_it(
-    desk: Make, tmp_path: Path
-) -> None:
+def test_a_new_lease_returns_queued_tasks_and_ends_running_tasks_of_the_old_one(desk: Make, tmp_path: Path) -> None:
     one = desk()
     hold(one)
     running = begin(one, "wait_for", tmp_path, "started", lease=LEASE)
@@ -103,11 +101,11 @@ def test_another_lease_sends_back_what_waits_for_the_old_one_and_ends_what_runs_
     hold(one, LEASE + 1)
     assert one.outcome(running).status is Status.LOST
     statuses = [one.outcome(seq).status for seq in waiting]
-    assert statuses.count(Status.RETURNED) >= 36  # a few of them may have begun in the places for what is not known
+    assert statuses.count(Status.RETURNED) >= 36  # a few may have started in the slots for unlabeled handlers
     assert set(statuses) <= {Status.RETURNED, Status.LOST}
 
 
-def test_another_lease_sends_back_at_once_what_could_not_begin_for_long(desk: Make) -> None:
+def test_a_new_lease_immediately_returns_paused_tasks_of_the_old_one(desk: Make) -> None:
     one = desk(limits=Limits(paused_handlers=frozenset({"add"})))
     hold(one)
     old = one.offer("add", 1, 2, lease=LEASE)
@@ -119,7 +117,7 @@ def test_another_lease_sends_back_at_once_what_could_not_begin_for_long(desk: Ma
     assert [one.outcome(seq).status for seq in (new, free)] == [Status.DONE] * 2
 
 
-def test_what_is_taken_back_is_returned_unless_it_runs(desk: Make, tmp_path: Path) -> None:
+def test_return_or_interrupt_returns_queued_tasks_and_cancels_running_ones(desk: Make, tmp_path: Path) -> None:
     one = desk()
     running = begin(one, "wait_for", tmp_path, "started", lease=0)
     waiting = one.offer_many("wait_for", [(str(tmp_path / "go"), str(tmp_path / f"n{n}")) for n in range(40)])
@@ -132,14 +130,14 @@ def test_what_is_taken_back_is_returned_unless_it_runs(desk: Make, tmp_path: Pat
 
 
 @pytest.mark.parametrize("handler", ["add", "nothing"])
-def test_what_is_taken_back_out_of_a_batch_is_returned_or_done(desk: Make, tmp_path: Path, handler: str) -> None:
+def test_return_or_interrupt_recalls_tasks_from_a_batch(desk: Make, tmp_path: Path, handler: str) -> None:
     one = desk()
     calls = [(1, 2)] * 2_000 if handler == "add" else [()] * 2_000
     for seq in one.offer_many(handler, calls):
         one.outcome(seq)
     runners = [psutil.Process(pid) for pid in one.pids()]
     for runner in runners:
-        runner.suspend()  # else they may be through with all before this thread asks
+        runner.suspend()  # otherwise the workers could finish every task before the recall
     try:
         seqs = one.offer_many(handler, calls)
         one.executor.return_or_interrupt(seqs, kill_after_s=5.0)
@@ -151,7 +149,7 @@ def test_what_is_taken_back_out_of_a_batch_is_returned_or_done(desk: Make, tmp_p
     assert Status.RETURNED in statuses
 
 
-def test_what_is_taken_back_and_does_not_heed_it_is_killed(desk: Make, tmp_path: Path) -> None:
+def test_return_or_interrupt_kills_a_task_that_ignores_cancellation(desk: Make, tmp_path: Path) -> None:
     one = desk()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
     await_file(tmp_path / "started")
@@ -169,7 +167,7 @@ def runner_of(one: Desk, form: Form) -> int:
 
 
 @pytest.mark.parametrize("handler", ["deaf_thread", "deaf_coroutine"])
-def test_what_does_not_stop_is_told_as_timed_out_only_when_its_process_is_gone(
+def test_an_abandoned_leased_task_is_reported_only_when_its_worker_is_gone(
     desk: Make, tmp_path: Path, handler: str
 ) -> None:
     one = desk()
@@ -179,14 +177,14 @@ def test_what_does_not_stop_is_told_as_timed_out_only_when_its_process_is_gone(
     pid = runner_of(one, form_of(handler))
     seq = one.offer(handler, str(tmp_path / "never"), lease=LEASE)
     plain = one.offer(handler, str(tmp_path / "never"))
-    # When both were given up, that without a lease is told at once
+    # When both are abandoned, the task without a lease is reported immediately
     assert one.outcome(plain).status is Status.TIMED_OUT
     await_that(
         lambda: any(each.pid == pid and each.state == "draining" for each in one.executor.statistics().runners),
         "its process stays",
     )
     assert seq not in one.outcomes
-    # Then the other when nothing runs in its process any more
+    # Then the leased task is reported once its worker has exited
     (tmp_path / "go").touch()
     assert one.outcome(free).status is Status.DONE
     assert one.outcome(seq).status is Status.TIMED_OUT
@@ -194,7 +192,7 @@ def test_what_does_not_stop_is_told_as_timed_out_only_when_its_process_is_gone(
 
 
 @pytest.mark.parametrize("handler", ["deaf_thread", "deaf_coroutine"])
-def test_what_stops_after_all_is_told_then(desk: Make, tmp_path: Path, handler: str) -> None:
+def test_an_abandoned_leased_task_is_reported_when_it_finally_stops(desk: Make, tmp_path: Path, handler: str) -> None:
     one = desk()
     hold(one)
     neighbour = "wait_in_thread" if form_of(handler) is Form.THREADS else "wait_in_loop"
@@ -213,7 +211,7 @@ def test_what_stops_after_all_is_told_then(desk: Make, tmp_path: Path, handler: 
     assert one.outcome(free).status is Status.DONE
 
 
-def test_a_stop_tells_what_was_held_back(desk: Make, tmp_path: Path) -> None:
+def test_stop_reports_withheld_outcomes(desk: Make, tmp_path: Path) -> None:
     one = desk()
     hold(one)
     begin(one, "wait_in_thread", tmp_path, "free", lease=0)

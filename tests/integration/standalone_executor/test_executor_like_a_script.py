@@ -1,4 +1,4 @@
-"""A handler behaves as in a plain script: module variables, an event loop that lasts, processes that end when it does."""
+"""Handlers behave as in a plain script: globals are safe, the event loop persists, and child processes are cleaned up."""
 
 from __future__ import annotations
 
@@ -85,8 +85,8 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Desk]:
 
 
 @pytest.mark.slow
-def test_what_worked_once_goes_on_working_when_many_wait_at_once(desk: Desk) -> None:
-    """After 50 runs it is known that the handler mostly waits, and many of it run at once."""
+def test_module_globals_stay_safe_when_a_blocking_handler_runs_concurrently(desk: Desk) -> None:
+    """After 50 runs the handler is known to be I/O-bound, so many of its tasks run concurrently."""
     assert [desk.value("tenant", number) for number in range(60)] == list(range(60))
     seqs = desk.offer_many("tenant", [(number,) for number in range(500)])
     assert [desk.outcome(seq).result for seq in seqs] == [desk.run("tenant", number).result for number in range(500)]
@@ -108,7 +108,7 @@ def test_coroutines_and_their_start_hook_share_a_loop(desk: Desk, attempt: int) 
         ("UnicodeError", "?"),
     ],
 )
-def test_whatever_is_raised_arrives_with_its_type_and_words(desk: Desk, name: str, words: str) -> None:
+def test_any_exception_is_reported_with_its_type_and_message(desk: Desk, name: str, words: str) -> None:
     outcome = desk.run("raises", name)
     assert outcome.status is Status.FAILED
     assert (outcome.error or "").startswith(f"{name}: ")
@@ -129,7 +129,7 @@ def test_a_pool_that_outlives_its_time_limit_ends_with_the_handler(desk: Desk, t
     await_that(lambda: not any(map(is_alive, pids(folder))), "processes of the pool run on")
 
 
-def test_programs_end_with_the_handler_unless_they_have_a_session_of_their_own(desk: Desk, tmp_path: Path) -> None:
+def test_subprocesses_die_with_the_worker_unless_they_have_their_own_session(desk: Desk, tmp_path: Path) -> None:
     folder = tmp_path / "programs"
     folder.mkdir()
     assert desk.run("starts_programs", str(folder)).status is Status.DIED

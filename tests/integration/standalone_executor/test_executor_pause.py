@@ -1,4 +1,4 @@
-"""A process that is stopped for a while, as a machine that stands still, does not take its own executor for dead."""
+"""A process that was suspended for a while does not conclude that its executor thread is dead."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ with Executor(workers=1) as executor:
 """
 
 
-def test_an_answer_that_a_pause_delays_is_waited_for() -> None:
+def test_a_call_to_the_executor_survives_a_process_suspension() -> None:
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
         assert program.stdout is not None
         assert program.stderr is not None

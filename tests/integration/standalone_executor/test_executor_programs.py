@@ -1,4 +1,4 @@
-"""Programs as users write them: which modules their workers import, what those hand on, and how everything ends with the program."""
+"""Tests the executor inside user programs: the workers' import path, and shutdown together with the program."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def run(folder: Path, program: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_workers_import_what_the_program_imports_and_hand_on_the_path_that_it_was_given(tmp_path: Path) -> None:
+def test_workers_use_the_import_path_of_the_program_and_keep_its_pythonpath(tmp_path: Path) -> None:
     scripts = tmp_path / "scripts"
     scripts.mkdir()
     (scripts / "program.py").write_text(ELSEWHERE)
@@ -76,7 +76,7 @@ def test_workers_import_what_the_program_imports_and_hand_on_the_path_that_it_wa
     assert (ran.stderr, ran.stdout.split()) == ("", ["scripts", str(ROOT)])
 
 
-def test_workers_end_with_their_program_also_when_a_process_that_it_forked_lives_on(tmp_path: Path) -> None:
+def test_workers_exit_with_the_program_even_if_its_forked_child_lives_on(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(ORPHANS)
     with subprocess.Popen(
         [sys.executable, "program.py"], stdout=subprocess.PIPE, text=True, cwd=tmp_path, env=ENVIRONMENT
@@ -91,7 +91,7 @@ def test_workers_end_with_their_program_also_when_a_process_that_it_forked_lives
             os.kill(child, signal.SIGKILL)
 
 
-def test_what_was_lost_by_a_neighbour_is_waited_for_too(tmp_path: Path) -> None:
+def test_leaving_the_block_waits_for_a_task_that_must_rerun(tmp_path: Path) -> None:
     """The blocked event loop is killed, and the other coroutine in it has to run once more."""
     (tmp_path / "program.py").write_text(LOST)
     ran = run(tmp_path, "program.py")

@@ -1,4 +1,4 @@
-"""Several sources of handlers in one executor: runners of their own, no trouble of one is another's, and new versions take over."""
+"""Each source of handlers has its own workers, fails independently, and can be reloaded with a new version."""
 
 from __future__ import annotations
 
@@ -67,14 +67,14 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[.
         yield make
 
 
-def test_each_source_has_runners_of_its_own_and_nothing_of_the_others_in_them(shop: Callable[..., Shop]) -> None:
+def test_each_source_has_its_own_workers_and_modules(shop: Callable[..., Shop]) -> None:
     desk = shop(one=WHERE.format(name="first"), two=WHERE.format(name="second")).desk
     (one_pid, one), (two_pid, two) = desk.value("first"), desk.value("second")
     assert (one, two) == (["one1"], ["two1"])
     assert one_pid != two_pid
 
 
-def test_what_no_source_names_is_never_imported_whatever_a_task_says(shop: Callable[..., Shop]) -> None:
+def test_a_task_name_never_causes_an_import(shop: Callable[..., Shop]) -> None:
     made = shop(one=WHERE.format(name="first"))
     trace = made.folder / "imported"
     (made.folder / "stranger.py").write_text(f"open({str(trace)!r}, 'w').close()\ndef run(): ...")
@@ -96,9 +96,7 @@ def test_a_source_that_cannot_be_loaded_does_not_stop_the_others(
     assert any(record.levelname == "ERROR" and why in record.getMessage() for record in caplog.records)
 
 
-def test_a_reload_under_load_loses_and_doubles_nothing_and_what_runs_ends_in_the_old_version(
-    shop: Callable[..., Shop], tmp_path: Path
-) -> None:
+def test_a_reload_under_load_runs_every_task_exactly_once(shop: Callable[..., Shop], tmp_path: Path) -> None:
     made = shop(one=STAMP.format(version="1", then="pass"))
     desk, effects, held = made.desk, tmp_path / "effects", tmp_path / "held"
     old = desk.offer("hold", str(held))

@@ -1,4 +1,4 @@
-"""`submit`: any importable function of any program, without a declaration."""
+"""Tests `Executor.submit`, which runs any importable function without a handler declaration."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_functions_of_any_module_run_in_another_process(executor: Executor, func
     assert "functions_under_test:double" in {label.handler for label in executor.labels()}
 
 
-def test_what_went_wrong_is_raised_where_the_result_is_wanted(executor: Executor, functions: ModuleType) -> None:
+def test_failures_are_raised_by_the_future(executor: Executor, functions: ModuleType) -> None:
     with pytest.raises(TaskFailed, match="ValueError: broken on purpose") as failed:
         executor.submit(functions.fail).result(WAIT_S)
     assert "in fail" in (failed.value.traceback or "")
@@ -144,7 +144,7 @@ def test_options_of_a_declared_function_hold_for_submit_too(executor: Executor, 
         (lambda module: 3, "no name that a worker process could import"),
     ],
 )
-def test_what_no_other_process_could_import_is_refused_in_words(
+def test_a_function_that_workers_cannot_import_is_refused(
     executor: Executor, functions: ModuleType, pick: Callable[[ModuleType], Any], sentence: str
 ) -> None:
     with pytest.raises(HandlerError, match=sentence):
@@ -165,7 +165,7 @@ def test_many_threads_may_submit_a_function_for_the_first_time(tmp_path: Path, e
         sys.setswitchinterval(interval_s)
 
 
-def test_a_function_of_the_script_that_was_started_runs_and_the_script_does_not_run_twice(tmp_path: Path) -> None:
+def test_a_function_of_the_main_script_runs_without_rerunning_the_script(tmp_path: Path) -> None:
     script = tmp_path / "program.py"
     script.write_text(PROGRAM)
     ran = subprocess.run(
@@ -184,7 +184,7 @@ def test_a_function_of_the_script_that_was_started_runs_and_the_script_does_not_
     assert "__main__" not in {name for _, name in values}
 
 
-def test_a_script_without_the_guard_is_told_so_and_starts_no_processes_without_end(tmp_path: Path) -> None:
+def test_a_script_without_a_main_guard_fails_with_advice(tmp_path: Path) -> None:
     script = tmp_path / "program.py"
     script.write_text(PROGRAM.replace('if __name__ == "__main__":', "if True:"))
     ran = subprocess.run(
@@ -254,19 +254,19 @@ def test_a_future_is_cancelled_while_it_waits_and_while_it_runs(
     assert not (tmp_path / "another").exists()
 
 
-def test_neighbours_of_a_crash_get_their_results(executor: Executor, functions: ModuleType) -> None:
-    """In a batch those before the culprit may have lost their answers, and those behind it never began."""
+def test_other_tasks_in_a_crashed_batch_get_their_results(executor: Executor, functions: ModuleType) -> None:
+    """Tasks before the culprit may have lost their results, and those after it never started."""
     for future in [executor.submit(functions.die_if, number, -1) for number in range(1000)]:
         future.result(WAIT_S)
     paused = Limits(paused_handlers=frozenset({"functions_under_test:die_if"}))
-    executor.tune(paused)  # so that they travel in whole batches
+    executor.tune(paused)  # so that the tasks are sent in full batches
     futures = {executor.submit(functions.die_if, number, 150): number for number in range(300)}
     executor.tune(Limits())
     died = [futures[future] for future in as_completed(futures, WAIT_S) if future.exception() is not None]
     assert died == [150]
 
 
-def test_leaving_the_block_waits_for_what_was_submitted(functions: ModuleType, tmp_path: Path) -> None:
+def test_leaving_the_with_block_waits_for_submitted_tasks(functions: ModuleType, tmp_path: Path) -> None:
     with Executor(workers=1) as executor:
         future = executor.submit(functions.wait_for, str(tmp_path / "go"), str(tmp_path / "started"))
         await_file(tmp_path / "started")
@@ -276,7 +276,7 @@ def test_leaving_the_block_waits_for_what_was_submitted(functions: ModuleType, t
         executor.submit(functions.double, 1)
 
 
-def test_a_stopped_executor_says_so_to_who_still_waits(functions: ModuleType, tmp_path: Path) -> None:
+def test_stop_fails_pending_futures(functions: ModuleType, tmp_path: Path) -> None:
     executor = Executor(workers=1)
     running = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
@@ -286,12 +286,12 @@ def test_a_stopped_executor_says_so_to_who_still_waits(functions: ModuleType, tm
 
 
 def test_submit_waits_while_the_executor_is_full(executor: Executor) -> None:
-    """More than it holds at once; nothing is refused, nothing is lost."""
+    """Submits more tasks than the executor can hold. None is refused or lost."""
     futures = [executor.submit(math.factorial, 3) for _ in range(25_000)]
     assert {future.result(WAIT_S) for future in futures} == {6}
 
 
-def test_an_executor_lives_once(executor: Executor) -> None:
+def test_an_executor_starts_once_and_stop_is_idempotent(executor: Executor) -> None:
     executor.start()
     with pytest.raises(Exception, match="already been started"):
         executor.start()

@@ -1,4 +1,4 @@
-"""`@on_failure` hears of every failed run, however it failed, and no task waits for it."""
+"""`@on_failure` hooks are called for every kind of failed run, and never delay a task."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ended: list[Outcome]) 
 
 
 def run(executor: Executor, ended: Sequence[Outcome], *handlers: str) -> None:
-    """Keys are places in `handlers`, from 100 on."""
+    """Run one task per handler, with keys from 100 up, and wait until all have ended."""
     before = len(ended)
     tasks = [
         Task(seq=at, key=100 + at, attempt=2, handler=name, arguments=encode_arguments((), {}))
@@ -106,7 +106,7 @@ def run(executor: Executor, ended: Sequence[Outcome], *handlers: str) -> None:
     await_that(lambda: len(ended) == before + len(tasks), "not all have ended")
 
 
-def test_it_hears_of_every_failed_run_and_of_nothing_else(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
+def test_hook_is_called_for_failed_runs_only(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
     errors = {
         "raises": "ValueError Ann",
         "raises_in_a_loop": "ValueError Bea",
@@ -122,13 +122,13 @@ def test_it_hears_of_every_failed_run_and_of_nothing_else(shop: Executor, ended:
     )
 
 
-def test_it_hears_of_a_run_that_took_its_process_with_it(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
+def test_hook_is_called_when_a_task_kills_its_worker(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
     run(shop, ended, "dies")
     told = tmp_path / "told"
     await_that(lambda: told.exists() and told.read_text() == "dies 100 2 TaskDied nobody\n", "it was not told")
 
 
-def test_one_that_hangs_holds_up_no_task(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
+def test_a_hanging_hook_delays_no_task(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
     run(shop, ended, *["hang_up"] * (3 * WAITING_MAX))
     run(shop, ended, "works")
     (tmp_path / "go").touch()

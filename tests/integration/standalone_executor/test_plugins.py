@@ -1,4 +1,4 @@
-"""A directory of plugins, and an executor that follows it."""
+"""Tests loading plugins from a directory: formats, live updates, dependencies, permissions and signatures."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TEXT = "from quorate.executor import handler\n@handler\ndef {name}(): return {va
 
 
 class Yard:
-    """A plugin directory, and the executor that follows it."""
+    """A plugin directory, and an executor that watches it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self._store = folder / "plugins", folder / "store"
@@ -53,7 +53,7 @@ class Yard:
         return self.plugins
 
     def write(self, name: str, value: object) -> Path:
-        """A plugin in one file, that was put there as a whole."""
+        """Write a single-file plugin atomically."""
         path = self.folder / f"{name}.py"
         (self.folder / ".new").write_text(TEXT.format(name=name, value=value))
         (self.folder / ".new").rename(path)
@@ -113,9 +113,7 @@ def test_packages_zips_and_wheels_are_loaded_and_follow_their_files(yard: Yard) 
     await_that(lambda: yard.desk.run("from_folder").status is Status.UNKNOWN_HANDLER, "it is still there")
 
 
-def test_each_plugin_has_the_packages_that_it_needs_also_without_a_network(
-    yard: Yard, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_each_plugin_gets_its_own_dependencies_offline(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     for version in (1, 2):
         parts = {
@@ -133,7 +131,7 @@ def test_each_plugin_has_the_packages_that_it_needs_also_without_a_network(
     assert [yard.desk.value(name) for name in ("packed", "built")] == [1, 2]
 
 
-def test_what_everybody_may_write_is_refused_until_that_is_put_right(yard: Yard) -> None:
+def test_a_world_writable_plugin_is_refused_until_fixed(yard: Yard) -> None:
     path = yard.write("open", 1)
     path.chmod(0o666)
     (yard.folder / "linked.py").symlink_to(path)
@@ -146,7 +144,7 @@ def test_what_everybody_may_write_is_refused_until_that_is_put_right(yard: Yard)
 
 
 @pytest.mark.parametrize("spoil", [lambda path: os.chown(path, 12345, -1), lambda path: path.parent.chmod(0o777)])
-def test_a_stranger_s_file_and_an_open_directory_are_refused(yard: Yard, spoil: Callable[[Path], None]) -> None:
+def test_a_foreign_owner_or_a_world_writable_directory_is_refused(yard: Yard, spoil: Callable[[Path], None]) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root can give files away")
     spoil(yard.write("strange", 1))
@@ -161,7 +159,7 @@ def public_key(private: Ed25519PrivateKey, folder: Path) -> Path:
     return path
 
 
-def test_with_a_key_only_what_was_signed_with_it_is_loaded(yard: Yard, tmp_path: Path) -> None:
+def test_with_a_key_only_signed_plugins_are_loaded(yard: Yard, tmp_path: Path) -> None:
     private = Ed25519PrivateKey.generate()
     for name in ("good", "forged", "bare"):
         path = yard.write(name, 1)
@@ -173,7 +171,7 @@ def test_with_a_key_only_what_was_signed_with_it_is_loaded(yard: Yard, tmp_path:
     assert sorted(yard.plugins.refused) == ["bare", "forged"]
 
 
-def test_with_a_key_nothing_unsigned_gets_in_between_the_look_at_the_signature_and_the_loading(tmp_path: Path) -> None:
+def test_a_plugin_cannot_be_swapped_between_verification_and_loading(tmp_path: Path) -> None:
     # Given a signed plugin
     private = Ed25519PrivateKey.generate()
     key = public_key(private, tmp_path)
@@ -182,7 +180,7 @@ def test_with_a_key_nothing_unsigned_gets_in_between_the_look_at_the_signature_a
     (folder / "thumbs.py").write_bytes(signed)
     (folder / "thumbs.py.sig").write_bytes(private.sign(signed))
 
-    # When somebody without the key replaces the file again and again while it is looked at
+    # When the file is repeatedly replaced with an unsigned one during verification
     stopping = threading.Event()
 
     def replace() -> None:
@@ -209,9 +207,7 @@ def test_with_a_key_nothing_unsigned_gets_in_between_the_look_at_the_signature_a
     assert [(place / "thumbs.py").read_bytes() for place in places] == [signed]
 
 
-def test_with_a_key_nothing_is_installed_from_beside_the_plugins(
-    yard: Yard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_with_a_key_local_wheels_are_not_installed(yard: Yard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     private = Ed25519PrivateKey.generate()
     yard.pack("needed-1-py3-none-any.whl", wheel("needed", "value = 1"), where=yard.folder / "wheels")
@@ -224,6 +220,6 @@ def test_with_a_key_nothing_is_installed_from_beside_the_plugins(
     assert "cannot be installed" in yard.plugins.refused["needy"]
 
 
-def test_a_directory_that_is_not_there_is_said_at_once(tmp_path: Path) -> None:
+def test_a_missing_plugin_directory_is_refused(tmp_path: Path) -> None:
     with pytest.raises(PluginRefused, match=r"the plugin directory .* does not exist"):
         PluginDirectory(tmp_path / "none", tmp_path, load=print, unload=print, failed=print).load_all()
