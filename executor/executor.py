@@ -553,7 +553,7 @@ class Executor:
             ExecutorStopped: The executor has stopped.
         """
         peer_labels = tuple(labels)
-        self._intake.post(lambda: self._owner.scheduler.tell(peer_labels, time.monotonic()))
+        self._intake.post(lambda: self._owner.scheduler.set_peer_labels(peer_labels, time.monotonic()))
 
     def labels(self) -> list[Label]:
         """Return the labels that this executor has learned from its own measurements."""

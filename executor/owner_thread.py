@@ -89,9 +89,9 @@ class OwnerThread:
             cores=cores,
             limits=limits,
             source=sources[0],
-            is_admitted=callbacks.capacity is not None,
+            uses_admission=callbacks.capacity is not None,
         )
-        self._outcomes = OutcomeTracker(self.scheduler, splits=callbacks.done is not None)
+        self._outcomes = OutcomeTracker(self.scheduler, separate_done=callbacks.done is not None)
         self.versions = SourceVersions(sources[0])
         self.sources = SourceChanges(
             self.versions, self._table, self.scheduler, self._outcomes, guarantee, is_up=self.is_up.is_set
@@ -149,8 +149,8 @@ class OwnerThread:
         supervisor.write()
         if self._outcomes.deaths:
             forward_deaths(self._outcomes.deaths, supervisor.runners.values())
-        while self.versions.troubles:
-            log.error(self.versions.troubles.pop(0))
+        while self.versions.errors:
+            log.error(self.versions.errors.pop(0))
         self._reporter.report()
 
     def _wait_s(self) -> float:
@@ -209,7 +209,7 @@ class OwnerThread:
             self.on_tick(now)
         for runner in supervisor.runners.values():
             if runner.is_ready:
-                scheduler.looked(runner.number, runner.running(), now)
+                scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.draining_s is None:
                 continue
             if scheduler.numbers(runner.number):

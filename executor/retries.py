@@ -63,7 +63,7 @@ def stored_name(name: str) -> str:
 
 _DIED = class_names(TaskDied)
 # Names of the rules under which a worker crash can be counted.
-OF_DEATHS = frozenset({*_DIED, *(each.rpartition(".")[2] for each in _DIED)})
+CRASH_RULES = frozenset({*_DIED, *(each.rpartition(".")[2] for each in _DIED)})
 _TIMED_OUT = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 

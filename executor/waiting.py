@@ -13,7 +13,7 @@ from contextlib import contextmanager
 _thread_state = threading.local()
 
 
-def tell_waiting_by(listener: Callable[[bool], None]) -> None:
+def set_wait_listener(listener: Callable[[bool], None]) -> None:
     """Register a callback for this handler thread. It receives `True` when a wait starts and `False` when it ends."""
     _thread_state.listener = listener
 

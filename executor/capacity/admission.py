@@ -212,7 +212,7 @@ class Capacity:
             count = min(count, -((self._current_load(key) - limit * SLOT) // load))
         if profile.burst is not None:
             handler = profile.work[0]
-            count = min(count, self._snapshot.starts.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
+            count = min(count, self._snapshot.tokens.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
         return max(0, count)
 
     def _update_counts(self) -> None:

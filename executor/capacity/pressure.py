@@ -20,19 +20,19 @@ LONG_MIN = 2  # CPU pressure never reduces the slots for long tasks below this
 
 
 class Pressure:
-    """Tracks memory and CPU pressure. `squeezed` is the number of closed slots for long tasks."""
+    """Tracks memory and CPU pressure. `closed_long_slots` is the number of closed slots for long tasks."""
 
     def __init__(self) -> None:
         self.is_short_of_memory = False
         self.memory_share = 0.0
-        self.squeezed = 0
+        self.closed_long_slots = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
         self._last_turn_s: float | None = None
         self._last_lag_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
         self._calm_since_s: float | None = None
         self._changed_s = 0.0
 
-    def turned(self, now: float, *, is_busy: bool) -> None:
+    def record_turn(self, now: float, *, is_busy: bool) -> None:
         """Record a turn of the executor's thread. While it is busy, any interval beyond `TURN_S` counts as lag."""
         if self._last_turn_s is not None and now - self._last_turn_s >= TURN_S:
             self._lags_s.append(now - self._last_turn_s - TURN_S)
@@ -66,17 +66,19 @@ class Pressure:
         elif self._calm_since_s is None:
             self._calm_since_s = now
         lag_s = self.lag_s
-        before = self.squeezed
+        before = self.closed_long_slots
         if cpu_pressure > CPU_PRESSURE_MAX and lag_s > LAG_S_MAX and now - self._changed_s >= CALM_S:
             if long_slots > LONG_MIN:
-                self.squeezed += 1
-        elif self.squeezed and self._calm_since_s is not None and now - self._calm_since_s >= CALM_S:
-            self.squeezed -= 1
+                self.closed_long_slots += 1
+        elif self.closed_long_slots and self._calm_since_s is not None and now - self._calm_since_s >= CALM_S:
+            self.closed_long_slots -= 1
             self._calm_since_s = now
-        if self.squeezed == before:
+        if self.closed_long_slots == before:
             return []
         self._changed_s = now
-        change = "remove one slot for long tasks" if self.squeezed > before else "restore one slot for long tasks"
+        change = (
+            "remove one slot for long tasks" if self.closed_long_slots > before else "restore one slot for long tasks"
+        )
         return [
             (
                 change,

@@ -86,7 +86,7 @@ class Snapshot(NamedTuple):
         loads: Load of the tasks in runners, by handler, `Work` and `(lane,)`. By pool, the load of short tasks only.
         queued: Number of queued tasks for each `Work` that has any.
         isolated: Each `Work` with queued tasks that must run alone, in another pool than the one in their profile.
-        starts: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
+        tokens: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
         gathering: Number of tasks of each `Work` that wait for their batch to fill. They are not in `queued`.
@@ -96,7 +96,7 @@ class Snapshot(NamedTuple):
     loads: Mapping[Hashable, int] = {}
     queued: Sequence[tuple[Work, int]] = ()
     isolated: Sequence[Work] = ()
-    starts: Mapping[str, int] = {}
+    tokens: Mapping[str, int] = {}
     is_accepting: bool = False
     revision: int = 0
     gathering: Mapping[Work, int] = {}
@@ -107,7 +107,7 @@ class Snapshot(NamedTuple):
             self.revision != earlier.revision
             or self.is_accepting != earlier.is_accepting
             or self.pools != earlier.pools
-            or self.starts != earlier.starts
+            or self.tokens != earlier.tokens
             or self.isolated != earlier.isolated
             or self.gathering != earlier.gathering
         )

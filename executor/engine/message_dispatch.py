@@ -61,7 +61,7 @@ class MessageDispatch:
                     progress = Progress(task.seq, task.key, message.done, message.total, message.note)
                     self.progress.append(progress)
             case TaskWaits():
-                self._scheduler.waits(number, message.number, waits=message.waits)
+                self._scheduler.set_waiting(number, message.number, waits=message.waits)
             case WorkerReady(handlers=handlers):
                 self._sources.loaded(runner.source, handlers, now)
                 runner.is_ready = True

@@ -61,7 +61,7 @@ class Death(NamedTuple):
 class OutcomeTracker:
     """Collects outcomes until the owner thread takes them.
 
-    With `splits`, tasks that returned `None` and printed nothing are reported separately, by seq only.
+    With `separate_done`, tasks that returned `None` and printed nothing are reported separately, by seq only.
 
     Attributes:
         counts: Number of outcomes by status since the start.
@@ -72,11 +72,11 @@ class OutcomeTracker:
         run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
     """
 
-    def __init__(self, scheduler: Scheduler, *, splits: bool = False) -> None:
+    def __init__(self, scheduler: Scheduler, *, separate_done: bool = False) -> None:
         self.outcomes: list[Outcome] = []  # not reported yet
         self._done: list[int] = []  # seqs that are not reported yet
         self.run_times: list[tuple[int, float]] = []
-        self._reports_done_separately = splits
+        self._reports_done_separately = separate_done
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
         self.asked = 0  # total number of checks

@@ -65,7 +65,7 @@ class SourceChanges:
 
     def emptied(self, source: Source, now: float) -> None:
         """Handle the loss of a remote source's last runner. Its tasks move to other sources if possible, or wait."""
-        self._versions.step_back(source.name)
+        self._versions.demote(source.name)
         self._synchronize(now)
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
@@ -95,7 +95,7 @@ class SourceChanges:
             self._versions.ran(*report)
         self._versions.tick(now)
         self._outcomes.is_watching = self._versions.is_watching
-        if self._versions.leaving or self._versions.unproven() != self._unproven:
+        if self._versions.obsolete or self._versions.unproven() != self._unproven:
             self._synchronize(now)
 
     def _end_orphaned_tasks(self, now: float) -> None:
@@ -109,12 +109,12 @@ class SourceChanges:
         function_source = self._versions.for_functions
         if self._table.functions and self._versions.add(function_source):
             self._scheduler.add(function_source)
-        self._removed.update(self._table.replace_all(self._versions.in_force(), function_source))
+        self._removed.update(self._table.replace_all(self._versions.active_handlers(), function_source))
         self._removed -= self._table.callable.keys()
         self._unproven = self._versions.unproven()
         self._scheduler.settle(now, self._unproven)
         self._end_orphaned_tasks(now)
-        leaving, self._versions.leaving = self._versions.leaving, []
-        for source in leaving:
+        obsolete, self._versions.obsolete = self._versions.obsolete, []
+        for source in obsolete:
             self._scheduler.drop(source, now)
         self._outcomes.is_watching = self._versions.is_watching

@@ -89,14 +89,14 @@ class SourceVersions:
     """The versions of all sources.
 
     Attributes:
-        troubles: New error messages, for the caller to log.
-        leaving: Obsolete versions, whose runners the caller must drain.
+        errors: New error messages, for the caller to log.
+        obsolete: Versions that are no longer used, whose runners the caller must drain.
         failing: Number of consecutive failed runs, by handler.
     """
 
     def __init__(self, first: Source) -> None:
-        self.troubles: list[str] = []
-        self.leaving: list[Source] = []
+        self.errors: list[str] = []
+        self.obsolete: list[Source] = []
         self.failing: dict[str, int] = {}
         self._entries = {first.name: _SourceEntry(current=first)}
 
@@ -130,7 +130,7 @@ class SourceVersions:
         self._entries[name] = _SourceEntry(current=entry.current, state=SourceState.DISABLED)
         return True
 
-    def step_back(self, name: str) -> None:
+    def demote(self, name: str) -> None:
         """Give a remote source without runners the lowest precedence.
 
         Remove it if other sources provide all of its handlers.
@@ -212,7 +212,7 @@ class SourceVersions:
         """Return the handlers that are on trial and have not yet had a successful run."""
         return frozenset(name for entry in self._entries.values() for name in entry.unproven)
 
-    def in_force(self) -> dict[str, Handler]:
+    def active_handlers(self) -> dict[str, Handler]:
         """Return the active handlers by name, each with its `source` set."""
         found: dict[str, Handler] = {}
         for entry in self._entries.values():
@@ -240,12 +240,12 @@ class SourceVersions:
     def is_any_ready(self) -> bool:
         return any(entry.state is SourceState.READY for entry in tuple(self._entries.values()))
 
-    def statistics(self, in_force: Mapping[str, Handler]) -> list[SourceStatistics]:
+    def statistics(self, active_handlers: Mapping[str, Handler]) -> list[SourceStatistics]:
         return [
             SourceStatistics(
                 source=entry.current,
                 state=entry.state,
-                handlers=tuple(name for name, handler in in_force.items() if handler.source == entry.current),
+                handlers=tuple(name for name, handler in active_handlers.items() if handler.source == entry.current),
                 why=entry.why,
                 newest=entry.newest or entry.current.version,
                 is_loading=entry.incoming is not None or entry.state is SourceState.LOADING,
@@ -291,9 +291,9 @@ class SourceVersions:
 
     def _retire(self, source: Source | None) -> None:
         if source is not None:
-            self.leaving.append(source)
+            self.obsolete.append(source)
 
     def _report_error(self, entry: _SourceEntry, why: str) -> None:
         if entry.why != why:
             entry.why = why
-            self.troubles.append(f"handlers of {entry.current.name}: {why}")
+            self.errors.append(f"handlers of {entry.current.name}: {why}")

@@ -18,16 +18,16 @@ import httptools
 HEAD_BYTES_MAX = 256 << 10  # of a response's status line and headers
 
 
-class NoHttpAnswer(Exception):
+class NoHttpResponse(Exception):
     """No valid HTTP response was received."""
 
 
-class _ClosedBeforeResponse(NoHttpAnswer):
+class _ClosedBeforeResponse(NoHttpResponse):
     """The server closed the connection before sending a status and headers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HttpAnswer:
+class HttpResponse:
     """An HTTP response.
 
     Header names are lowercase, and the last value of a repeated header wins. An oversized `body` is truncated somewhere
@@ -48,10 +48,10 @@ class Connections:
         # Idle connections. The pool grows to the peak number of concurrent requests.
         self._idle: list[_Connection] = []
 
-    async def ask(self, request: bytes) -> HttpAnswer:
+    async def send(self, request: bytes) -> HttpResponse:
         """Send a complete request, which must be safe to send twice, and return the response.
 
-        Raises `OSError` if the connection fails, and `NoHttpAnswer` if there is no valid response.
+        Raises `OSError` if the connection fails, and `NoHttpResponse` if there is no valid response.
         """
         while self._idle:
             connection = self._idle.pop()
@@ -65,8 +65,8 @@ class Connections:
         )
         return await self._send_on(connection, request)
 
-    async def _send_on(self, connection: _Connection, request: bytes) -> HttpAnswer:
-        response = await connection.ask(request)
+    async def _send_on(self, connection: _Connection, request: bytes) -> HttpResponse:
+        response = await connection.send(request)
         if connection.is_open:
             self._idle.append(connection)
         return response
@@ -85,7 +85,7 @@ class _Connection(asyncio.Protocol):
     def __init__(self, body_bytes_max: int) -> None:
         self._body_bytes_max = body_bytes_max
         self._parser = httptools.HttpResponseParser(self)
-        self._response: asyncio.Future[HttpAnswer] | None = None
+        self._response: asyncio.Future[HttpResponse] | None = None
         self._status = self._head_bytes = 0
         self._headers: dict[str, str] = {}
         self._body = bytearray()
@@ -95,7 +95,7 @@ class _Connection(asyncio.Protocol):
     def is_open(self) -> bool:
         return not self._transport.is_closing()
 
-    async def ask(self, request: bytes) -> HttpAnswer:
+    async def send(self, request: bytes) -> HttpResponse:
         self._reset()
         self._head_bytes = 0
         self._response = asyncio.get_running_loop().create_future()
@@ -123,17 +123,17 @@ class _Connection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
-            self._fail(NoHttpAnswer(f"the response is not valid HTTP: {error}"))
+            self._fail(NoHttpResponse(f"the response is not valid HTTP: {error}"))
         if not self._status:
             self._head_bytes += len(data)
             if self._head_bytes > HEAD_BYTES_MAX:
-                self._fail(NoHttpAnswer(f"the response has more than {HEAD_BYTES_MAX} bytes of headers"))
+                self._fail(NoHttpResponse(f"the response has more than {HEAD_BYTES_MAX} bytes of headers"))
 
     def connection_lost(self, error: Exception | None) -> None:
         if error is None and self._ends_with_connection:
             self._deliver()
         elif self._status:
-            self._fail(NoHttpAnswer("the server closed the connection in the middle of its response"))
+            self._fail(NoHttpResponse("the server closed the connection in the middle of its response"))
         else:
             self._fail(_ClosedBeforeResponse("the server closed the connection" if error is None else str(error)))
 
@@ -172,9 +172,9 @@ class _Connection(asyncio.Protocol):
 
     def _deliver(self) -> None:
         if self._response is not None and not self._response.done():
-            self._response.set_result(HttpAnswer(status=self._status, headers=self._headers, body=bytes(self._body)))
+            self._response.set_result(HttpResponse(status=self._status, headers=self._headers, body=bytes(self._body)))
 
-    def _fail(self, why: NoHttpAnswer) -> None:
+    def _fail(self, why: NoHttpResponse) -> None:
         if self._response is not None and not self._response.done():
             self._response.set_exception(why)
         self._transport.abort()

@@ -45,7 +45,7 @@ from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.errors import HandlerError, HandlerLoadError, RetryLater
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
-from quorate.executor.handlers.http_connection import Connections, NoHttpAnswer
+from quorate.executor.handlers.http_connection import Connections, NoHttpResponse
 from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.retries import AFTER_MAX_S, Retry
 
@@ -150,8 +150,8 @@ class HttpService:
         )
         try:
             with context.io("http"):
-                response = await self._connections.ask(head.encode() + body)
-        except (OSError, NoHttpAnswer) as error:
+                response = await self._connections.send(head.encode() + body)
+        except (OSError, NoHttpResponse) as error:
             raise ServiceFailed(f"{self._display_url} did not answer: {error}") from None
         return self._result_or_raise(response.status, response.headers, response.body)
 

@@ -111,7 +111,7 @@ class Classifier:
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
         """Record that an unfinished run has exceeded twice the cutoff."""
-        self.statistics.start_long(running_s)
+        self.statistics.start_overrun(running_s)
         self._run_number += 1
         self._note_overrun(self._run_number, now)
         return self._classify(cutoff_s, True)
@@ -121,7 +121,7 @@ class Classifier:
         if self.overran_recently and now - self._overran_at_s >= UNBATCHED_S:
             self.overran_recently = False
         if now - self._overran_at_s >= OVERRUN_EXPIRY_S:
-            self.statistics.forget_open()
+            self.statistics.forget_overruns()
         before = self._classification()
         if self.is_settled:
             self._check_return_to_short(now, cutoff_s)
@@ -254,7 +254,7 @@ class Classifier:
 
     def _record_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
         for index, sample in enumerate(samples):
-            if not self.statistics.end_long(sample.wall_s) and sample.wall_s > limit_s:
+            if not self.statistics.end_overrun(sample.wall_s) and sample.wall_s > limit_s:
                 self._note_overrun(self._run_number - len(samples) + index + 1, now)
 
     def _note_overrun(self, run_number: int, now: float) -> None:

@@ -27,21 +27,21 @@ class Load:
     `is_long` has one entry for each of `CUTOFFS_S`. The entries are all equal if the lane is declared.
     """
 
-    rate_s: float  # runs per second
+    runs_per_s: float
     mean_s: float
-    square_s2: float  # mean of the squared run time
+    mean_square_s2: float  # mean of the squared run time
     is_long: tuple[bool, ...]
 
 
 def delay_s(loads: Sequence[Load], slots: int) -> float:
     """Return the mean queueing delay with `slots` slots, or infinity if they cannot keep up."""
-    work = sum(load.rate_s * load.mean_s for load in loads)
+    work = sum(load.runs_per_s * load.mean_s for load in loads)
     if work == 0.0:
         return 0.0
     if slots < 1 or work >= slots:
         return math.inf
     rho = work / slots
-    squares = sum(load.rate_s * load.square_s2 for load in loads)
+    squares = sum(load.runs_per_s * load.mean_square_s2 for load in loads)
     queue = math.pow(rho, math.sqrt(2 * (slots + 1)) - 1) / (slots * (1 - rho))
     return queue * squares / (2 * work)
 
@@ -50,8 +50,8 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
     """Return the mean slowdown with the cutoff `CUTOFFS_S[step]`, or infinity if a lane cannot keep up."""
     short = [load for load in loads if not load.is_long[step]]
     long = [load for load in loads if load.is_long[step]]
-    short_load = sum(load.rate_s * load.mean_s for load in short)
-    long_load = sum(load.rate_s * load.mean_s for load in long)
+    short_load = sum(load.runs_per_s * load.mean_s for load in short)
+    long_load = sum(load.runs_per_s * load.mean_s for load in long)
     reserved = reserve(slots=slots, short=short_load, long=long_load)
     if long_load >= LONG_LOAD_MAX * (slots - reserved) and long:
         return math.inf
@@ -59,8 +59,8 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
     # Without long tasks, short tasks can use all slots and not only the reserve.
     for lane, lane_slots in ((short, reserved if long else slots), (long, slots - reserved)):
         wait_s = delay_s(lane, lane_slots)
-        total += sum(load.rate_s * wait_s / max(load.mean_s, 1e-6) for load in lane)
-    rate = sum(load.rate_s for load in loads)
+        total += sum(load.runs_per_s * wait_s / max(load.mean_s, 1e-6) for load in lane)
+    rate = sum(load.runs_per_s for load in loads)
     return total / rate if rate else 0.0
 
 

@@ -24,14 +24,14 @@ HandlerKind = tuple[str, str]  # handler, kind
 class LabelRow:
     """The measurements of one handler and kind. `reported` is the lane and form that were last reported for it.
 
-    `rate_s` is its runs per second, last updated when it had `runs_counted` runs.
+    `runs_per_s` was last updated when it had `runs_counted` runs.
     """
 
     classifier: Classifier
     reported: tuple[Lane, Form]
     observed_s: float
     estimate_s: float | None = None
-    rate_s: float = 0.0
+    runs_per_s: float = 0.0
     runs_counted: int = 0
     is_warned: bool = False
 

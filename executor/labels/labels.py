@@ -3,8 +3,8 @@
 The scheduler reports run times here. `classifier.py` turns them into a *label*: short or long, CPU-bound or I/O-bound.
 
 The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
-other nodes (`tell`), a provisional local label, or the default. The default is io-short for coroutines and otherwise
-cpu-short, where timing is exact.
+other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for
+coroutines and otherwise cpu-short, where timing is exact.
 """
 
 from __future__ import annotations
@@ -170,7 +170,7 @@ class Labels:
                 self._move_cutoff(resource, now)
         return self._changes(self._rows.keys(), now)
 
-    def tell(self, rows: Sequence[Label]) -> list[Label]:
+    def set_peer_labels(self, rows: Sequence[Label]) -> list[Label]:
         """Replace the labels that were received from other nodes."""
         peers = {(label.handler, label.kind): label for label in rows[:PEERS_MAX]}
         touched = self._peers.keys() | peers.keys()
@@ -283,16 +283,16 @@ class Labels:
     def _update_rates(self, elapsed_s: float) -> None:
         for row in self._rows.values():
             runs = row.classifier.statistics.runs
-            rate_s = (runs - row.runs_counted) / elapsed_s
-            weight = RATE_WEIGHT if row.rate_s else 1.0
-            row.rate_s += weight * (rate_s - row.rate_s)
+            runs_per_s = (runs - row.runs_counted) / elapsed_s
+            weight = RATE_WEIGHT if row.runs_per_s else 1.0
+            row.runs_per_s += weight * (runs_per_s - row.runs_per_s)
             row.runs_counted = runs
 
     def _move_cutoff(self, resource: Resource, now: float) -> None:
         loads = [
             self._load(handler, kind, row)
             for (handler, kind), row in self._rows.items()
-            if row.rate_s > 0
+            if row.runs_per_s > 0
             and row.classifier.statistics.weight >= LOAD_SAMPLES
             and row.reported[0].resource is resource
         ]
@@ -314,7 +314,12 @@ class Labels:
             is_long = (declared.lane.is_long,) * len(CUTOFFS_S)
         else:
             is_long = row.classifier.is_long_under_each(CUTOFFS_S)
-        return Load(rate_s=row.rate_s, mean_s=statistics.mean_s, square_s2=statistics.square_s2, is_long=is_long)
+        return Load(
+            runs_per_s=row.runs_per_s,
+            mean_s=statistics.mean_s,
+            mean_square_s2=statistics.mean_square_s2,
+            is_long=is_long,
+        )
 
 
 def _combine(kinds: Sequence[Statistics]) -> HandlerStatistics:

@@ -126,18 +126,18 @@ class Statistics:
         self._memory *= shrink
         self._histogram = [weight * shrink for weight in self._histogram]
 
-    def start_long(self, running_s: float) -> None:
+    def start_overrun(self, running_s: float) -> None:
         """Record an unfinished overrun. Beyond `UNFINISHED_MAX`, the oldest one is dropped."""
         self._unfinished.append(running_s)
 
-    def end_long(self, wall_s: float) -> bool:
+    def end_overrun(self, wall_s: float) -> bool:
         """Remove the unfinished overrun that best matches a run of `wall_s`, and return whether there was one."""
         fitting = [running_s for running_s in self._unfinished if running_s <= wall_s]
         if fitting:
             self._unfinished.remove(max(fitting))
         return bool(fitting)
 
-    def forget_open(self) -> None:
+    def forget_overruns(self) -> None:
         """Drop all unfinished overruns. A run that was killed or lost its runner never reports its end."""
         self._unfinished.clear()
 
@@ -173,7 +173,7 @@ class Statistics:
         return (self._wall / self._gain + sum(self._unfinished)) / max(self.weight, 1.0)
 
     @property
-    def square_s2(self) -> float:
+    def mean_square_s2(self) -> float:
         """The mean of the squared wall time."""
         return self._square / max(self._weight, self._gain)
 

@@ -34,14 +34,14 @@ class HandlerUse:
     is_paused: bool = False
     has_blocked_queue: bool = False
     rate: float | None = None
-    starts: float = 1.0  # tokens in the bucket
+    tokens: float = 1.0  # in the rate limit's bucket
     filled_s: float = 0.0
     # A list rather than a set, to keep scheduling deterministic.
     queues: list[HandlerQueue] = field(default_factory=list)
 
     def free(self, queue: HandlerQueue) -> int:
         """Return how many more tasks of this queue may start now."""
-        if self.is_paused or (self.rate is not None and self.starts < 1):
+        if self.is_paused or (self.rate is not None and self.tokens < 1):
             return 0
         if queue.batching is not None and (queue.is_gathering or (queue.alone and queue.batches)):
             return 0  # the many small calls that follow a failed batch use one slot, so that they cannot take them all
@@ -52,21 +52,21 @@ class HandlerUse:
     @property
     def is_refilling(self) -> bool:
         """Whether it has a rate bucket that is not full yet."""
-        return self.rate is not None and self.rate > 0 and self.starts < max(1.0, self.rate * BURST_S)
+        return self.rate is not None and self.rate > 0 and self.tokens < max(1.0, self.rate * BURST_S)
 
     def fill(self, now: float) -> None:
         """Add the tokens that have accrued since the last call."""
         if self.rate is not None:
             bucket_size = max(1.0, self.rate * BURST_S)
-            self.starts = (
-                min(bucket_size, self.starts + self.rate * (now - self.filled_s)) if self.filled_s else bucket_size
+            self.tokens = (
+                min(bucket_size, self.tokens + self.rate * (now - self.filled_s)) if self.filled_s else bucket_size
             )
         self.filled_s = now
 
     def began(self, queue: HandlerQueue, form: Form, tasks: int) -> None:
         queue.batches += 1
         if self.rate is not None:
-            self.starts -= tasks if queue.batching is None else 1
+            self.tokens -= tasks if queue.batching is None else 1
         if form is Form.PROCESS:
             self.running += 1
         else:

@@ -73,9 +73,9 @@ class LaneQueue:
             heap.remove(queue)
         self._shrunk(queue, queue.queued, is_empty=True)
 
-    def best(self, *, unknown: bool, may: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
-        """Return the next key among the known or the unknown queues, skipping any queue that `may` rejects."""
-        return (self._unknown if unknown else self._known).best(may)
+    def best(self, *, unknown: bool, is_eligible: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
+        """Return the next key among the known or the unknown queues, skipping any queue that `is_eligible` rejects."""
+        return (self._unknown if unknown else self._known).best(is_eligible)
 
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
         """Take a batch from the queue. Return it and the time at which its oldest task was queued."""
@@ -119,7 +119,7 @@ class LaneQueue:
                 self._catch_up_to_clock(queue.handler)
                 self._push_key(queue, now)
 
-    def known(self, queue: HandlerQueue, *, is_unknown: bool, now: float) -> None:
+    def set_unknown(self, queue: HandlerQueue, *, is_unknown: bool, now: float) -> None:
         """Move a queue between the known and the unknown heap."""
         if queue.is_unknown != is_unknown:
             queue.is_unknown = is_unknown

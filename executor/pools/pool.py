@@ -50,7 +50,6 @@ class Pool:
     """A pool of runners. `busy`, `running_long` and `running_unknown` count occupied slots, not tasks.
 
     Attributes:
-        each: Slots per runner.
         is_wanted: The pool should have at least one runner.
         is_used: The pool has or recently had tasks. Otherwise one runner is enough.
         is_warm: All runners are started before any task arrives.
@@ -62,7 +61,7 @@ class Pool:
         self,
         form: Form,
         *,
-        each: int,
+        slots_per_runner: int,
         cores: int,
         source: Source = PLAIN,
         is_warm: bool = True,
@@ -70,9 +69,9 @@ class Pool:
     ) -> None:
         self.form = form
         self.source = source
-        self.each = each
+        self.slots_per_runner = slots_per_runner
         self.processes = 1
-        self.slots = each
+        self.slots = slots_per_runner
         self.reserve = 1
         self.spares_max = max(SPARES_MIN, cores)
         self._pressure = pressure or Pressure()
@@ -100,7 +99,11 @@ class Pool:
     def inherit(self, previous: Pool) -> None:
         """Copy the size and state of the pool that this one replaces in a new version of the source."""
         self.is_warm, self.is_wanted, self.is_used = previous.is_warm, previous.is_wanted, previous.is_used
-        self.each, self.processes, self.slots = previous.each, previous.processes, previous.slots
+        self.slots_per_runner, self.processes, self.slots = (
+            previous.slots_per_runner,
+            previous.processes,
+            previous.slots,
+        )
 
     @property
     def spares(self) -> int:
@@ -122,8 +125,8 @@ class Pool:
     @property
     def long_slots(self) -> int:
         """The maximum number of long tasks that may run concurrently."""
-        squeezed = self._pressure.squeezed if self.form is Form.PROCESS else 0
-        return max(1, self.slots - self.reserve - squeezed)
+        closed_long_slots = self._pressure.closed_long_slots if self.form is Form.PROCESS else 0
+        return max(1, self.slots - self.reserve - closed_long_slots)
 
     def may_start_long(self) -> bool:
         if self.running_long == 0 or len(self.long_limit_pools) == 1:
@@ -139,7 +142,7 @@ class Pool:
         probes = self.running_unknown - max(0, self.long_slots - self.running_long)
         return probes < max(1, self.slots // SLOTS_PER_PROBE)
 
-    def has_place(self) -> bool:
+    def has_free_slot(self) -> bool:
         for runner in self.runners.values():  # noqa: SIM110 any() with a generator takes three times as long
             if runner.state is RunnerState.READY and len(runner.batches) < runner.slots:
                 return True
@@ -161,7 +164,7 @@ class Pool:
                         best, best_key = runner, key
         return best
 
-    def place_ahead(self) -> RunnerLoad | None:
+    def pick_runner_to_send_ahead(self) -> RunnerLoad | None:
         """Return the least loaded ready runner that has only brief batches and room to queue another."""
         best: RunnerLoad | None = None
         for runner in self.runners.values():

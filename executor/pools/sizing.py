@@ -46,7 +46,9 @@ class Sizing:
         self._pool = pool
         self._cores = cores
         self.total_max: int | None = None  # the operator's limit
-        self._default_max = {Form.THREADS: THREADS_MAX, Form.IO_PROCESS: IO_PROCESSES_MAX}.get(pool.form, pool.each)
+        self._default_max = {Form.THREADS: THREADS_MAX, Form.IO_PROCESS: IO_PROCESSES_MAX}.get(
+            pool.form, pool.slots_per_runner
+        )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
         self.probe_s = 0.0  # latest GIL delay that a runner reported in its heartbeat
         self._tasks = 0.0
@@ -80,7 +82,7 @@ class Sizing:
     @property
     def _width(self) -> int:
         """The value that is being adapted: the number of I/O processes, or of slots per process."""
-        return self._pool.processes if self._is_process_pool else self._pool.each
+        return self._pool.processes if self._is_process_pool else self._pool.slots_per_runner
 
     @property
     def goetz(self) -> int | None:
@@ -114,8 +116,10 @@ class Sizing:
         if self._is_process_pool:
             pool.processes = min(pool.processes, self.width_max)
         else:
-            pool.each = self.width_max if pool.form is Form.LOOP else min(pool.each, self.width_max)
-        pool.slots = pool.each * pool.processes
+            pool.slots_per_runner = (
+                self.width_max if pool.form is Form.LOOP else min(pool.slots_per_runner, self.width_max)
+            )
+        pool.slots = pool.slots_per_runner * pool.processes
 
     def fit(self) -> list[Instruction]:
         """Resize the runners and return the instructions for that. Spare and lent slots go to the first runner."""
@@ -125,7 +129,7 @@ class Sizing:
         extra_slots = self._pool.spares + self._pool.lent
         for runner in self._pool.runners.values():
             if runner.is_alive:
-                slots = self._pool.each + extra_slots
+                slots = self._pool.slots_per_runner + extra_slots
                 extra_slots = 0
                 if runner.slots != slots and runner.state is RunnerState.READY:
                     self._pool.resize(runner, slots)
@@ -204,7 +208,7 @@ class Sizing:
             self._pool.processes = width
             why += "; thread-safe handlers can share one process if they are declared with threads=True"
         else:
-            self._pool.each = width
+            self._pool.slots_per_runner = width
         return f"{self._unit} {before} -> {width}", why
 
     def _adjust_processes(self, now: float) -> list[tuple[str, str]]:

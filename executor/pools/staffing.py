@@ -20,7 +20,7 @@ from quorate.executor.task import Form
 
 BACK_OFF_S = (0.1, 10.0)  # initial and maximum restart delay after a failed start; it doubles each time
 SHED_EVERY_S = 1.0
-EXCHANGE_EVERY_S = 5.0
+REPLACE_NICED_EVERY_S = 5.0
 CONCURRENT_STARTS_MAX = 4  # concurrent starts of I/O processes; their imports take CPU time from running tasks
 SURPLUS_S = 10.0  # how long a surplus process is kept, because starting one costs 10 ms of CPU time
 
@@ -47,9 +47,9 @@ class Staffing:
             missing = 1
         for _ in range(missing):
             number = self._next_number()
-            runner = RunnerLoad(number, pool.form, slots=pool.each, started_s=now)
+            runner = RunnerLoad(number, pool.form, slots=pool.slots_per_runner, started_s=now)
             pool.runners[number] = runner
-            start = Start(runner=number, source=pool.source, form=pool.form, slots=pool.each)
+            start = Start(runner=number, source=pool.source, form=pool.form, slots=pool.slots_per_runner)
             self._out.append(start)
 
     def _replace_niced(self, pool: Pool, alive: list[RunnerLoad], now: float) -> bool:
@@ -58,7 +58,7 @@ class Staffing:
         normal_priority = sum(not runner.is_long for runner in alive)
         if normal_priority > pool.reserve or not niced or now < pool.replace_niced_at_s:
             return False
-        pool.replace_niced_at_s = now + EXCHANGE_EVERY_S
+        pool.replace_niced_at_s = now + REPLACE_NICED_EVERY_S
         self.drain(
             niced[0], "the runner has a lowered CPU priority, and short tasks need a runner with normal priority", now
         )

@@ -26,9 +26,9 @@ from quorate.executor.pools.sizing import Sizing
 from quorate.executor.pools.staffing import Staffing
 from quorate.executor.task import Form, Limits, Resource, Sample, Status
 
-SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial slots per runner
+SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
 IO_PROCESSES_FIRST = 4
-HELLO_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
+STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
 ABANDONED_MAX = 8  # a process with this many abandoned threads still running is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
@@ -71,12 +71,19 @@ class Upkeep:
     def add(self, source: Source, *, is_warm: bool) -> None:
         """Create the pools of a source. With `is_warm`, all their runners start before any task arrives."""
         if source.is_remote:
-            pool = Pool(Form.THREADS, each=0, cores=self._cores, source=source, pressure=self.pressure)
+            pool = Pool(Form.THREADS, slots_per_runner=0, cores=self._cores, source=source, pressure=self.pressure)
             pool.reserve = 0
             self.pools[source, Form.THREADS] = pool
             return
-        for form, each in SLOTS_PER_RUNNER.items():
-            pool = Pool(form, each=each, cores=self._cores, source=source, is_warm=is_warm, pressure=self.pressure)
+        for form, slots_per_runner in SLOTS_PER_RUNNER.items():
+            pool = Pool(
+                form,
+                slots_per_runner=slots_per_runner,
+                cores=self._cores,
+                source=source,
+                is_warm=is_warm,
+                pressure=self.pressure,
+            )
             if form is Form.IO_PROCESS:
                 pool.processes = pool.slots = IO_PROCESSES_FIRST
             for previous in [other for other in self.pools.values() if other.source.name == source.name]:
@@ -203,7 +210,7 @@ class Upkeep:
 
     # Periodic work.
 
-    def see_handlers(self) -> None:
+    def activate_needed_pools(self) -> None:
         """Activate those pools of a warm source that its handlers need."""
         if len(self._handlers) != self._handler_count:
             self._handler_count = len(self._handlers)
@@ -214,7 +221,7 @@ class Upkeep:
 
     def tick(self, now: float) -> None:
         """Update reserves and sizes, drain surplus runners and kill stuck starts. Called every half second."""
-        self.see_handlers()
+        self.activate_needed_pools()
         for pool in self.pools.values():
             if pool.arrivals.turn(now):
                 self._reserve(pool, now)
@@ -227,9 +234,9 @@ class Upkeep:
                     self._log.note(now, f"pool {pool.form}", decision, why)
             self._staffing.shed(pool, now)
             for runner in pool.runners.values():
-                if runner.state is RunnerState.STARTING and now - runner.started_s > HELLO_S_MAX:
+                if runner.state is RunnerState.STARTING and now - runner.started_s > STARTUP_S_MAX:
                     runner.state = RunnerState.DOOMED
-                    why = f"runner {runner.number} did not become ready within {HELLO_S_MAX:.0f} s"
+                    why = f"runner {runner.number} did not become ready within {STARTUP_S_MAX:.0f} s"
                     self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
         self._update_label_slots()
 

@@ -27,7 +27,7 @@ from quorate.executor.pools.pool import Pool, Pools
 from quorate.executor.pools.runner_load import Batch
 from quorate.executor.task import Form, Lane, Limits, Task
 
-DEATHS_IN_COMPANY = 2  # after this many deaths a task runs alone, so that it cannot take other tasks down again
+DEATHS_BEFORE_ISOLATION = 2  # after this many deaths a task runs alone, so that it cannot take other tasks down again
 QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
 
 _BUCKET_KEY = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
@@ -75,7 +75,7 @@ class Backlog:
             queue = self._queue(handler, kind, alone=False, now=now)
             if not queue.form.is_single or queue.batching is not None:
                 # Every attempt without a reported outcome counts as a death, because it may have killed its node.
-                lost_max = DEATHS_IN_COMPANY if queue.batching is None else 1
+                lost_max = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
                 isolated = [task for task in bucket if lost_attempts(task) >= lost_max]
                 if isolated:
                     self._add(self._queue(handler, kind, alone=True, now=now), isolated, level, now)
@@ -136,7 +136,7 @@ class Backlog:
     def best(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
         """Return the lane's next queue that may start a task. With `probe`, skip queues that have running tasks."""
         while True:
-            key = lane.best(unknown=unknown, may=self._is_idle if probe else None)
+            key = lane.best(unknown=unknown, is_eligible=self._is_idle if probe else None)
             if key is None:
                 return None
             queue = key[QUEUE]
@@ -257,7 +257,7 @@ class Backlog:
     def update_known(self, queue: HandlerQueue, now: float) -> None:
         """Mark a queue as known if it now has a label."""
         if queue.is_unknown and not self._is_unknown(queue):
-            self._lane(queue).known(queue, is_unknown=False, now=now)
+            self._lane(queue).set_unknown(queue, is_unknown=False, now=now)
 
     def find(self, handler: str, kind: str) -> HandlerQueue | None:
         return self._queues.get((handler, self._labels.queue_kind(handler, kind), False))
@@ -307,7 +307,7 @@ class Backlog:
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S and not queue.has_waited:
                 use = self.uses[queue.handler]
-                if use.running == 0 and (use.rate is None or use.starts >= 1):  # a new bucket would allow a start
+                if use.running == 0 and (use.rate is None or use.tokens >= 1):  # a new bucket would allow a start
                     del self._queues[key], self._pool_of[queue]
                     self._batched.pop(queue, None)
                     use.queues.remove(queue)

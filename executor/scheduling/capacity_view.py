@@ -98,11 +98,11 @@ class CapacityView:
                 gathering[work] = queue.queued
             else:  # in whole batches, because a queue that is topped up without a free slot would never run empty
                 queued.append((work, queue.queued + -queue.queued % queue.batching.size))
-        starts = {}
+        tokens = {}
         for name, rate in backlog.rates.items():
             if (use := backlog.uses.get(name)) is not None:
-                starts[name] = int(use.starts + rate * HORIZON_S)
-        return Snapshot(pools, backlog.loads.copy(), queued, isolated, starts, is_accepting, self.revision, gathering)
+                tokens[name] = int(use.tokens + rate * HORIZON_S)
+        return Snapshot(pools, backlog.loads.copy(), queued, isolated, tokens, is_accepting, self.revision, gathering)
 
     def token_wait_s(self) -> float:
         """Return the time until a rate limit next allows a task to be admitted or started."""
@@ -110,7 +110,7 @@ class CapacityView:
         for name, rate in self._backlog.rates.items():
             use = self._backlog.uses.get(name)
             if use is not None and use.is_refilling:
-                token_s = (1 - use.starts % 1) / rate
+                token_s = (1 - use.tokens % 1) / rate
                 wait_s = min(wait_s, token_s - HORIZON_S if token_s > HORIZON_S else token_s)
         return max(wait_s, TOKEN_WAIT_S_MIN)
 
@@ -124,7 +124,7 @@ class CapacityView:
             if queue is None or pool is None:
                 continue
             use = backlog.uses[handler]
-            tokens = UNLIMITED if use.rate is None else int(use.starts)
+            tokens = UNLIMITED if use.rate is None else int(use.tokens)
             runnable = min(count, use.free(queue), backlog.lane_free(queue.lane), tokens)
             if runnable > 0:
                 outside = pool.outside.setdefault(queue.lane, OutsideBacklog())
@@ -164,8 +164,8 @@ class CapacityView:
         # Short tasks in runners end soon, so they are no reason to give others back.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
         rates = self._backlog.rates
-        starts = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.starts.items()}
-        return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), starts=starts, gathering={})
+        tokens = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.tokens.items()}
+        return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), tokens=tokens, gathering={})
 
 
 def _pool_state(pool: Pool) -> PoolState:

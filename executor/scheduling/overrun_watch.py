@@ -25,14 +25,16 @@ HARD_AFTER_S = 5.0  # time from the soft timeout, which a handler can delay or c
 
 
 class OverrunWatch:
-    """Inspects the running tasks of runners. `looked` returns the labels that changed as a result."""
+    """Inspects the running tasks of runners. `inspect_running` returns the labels that changed as a result."""
 
     def __init__(
         self, labels: Labels, handlers: Mapping[str, Handler], log: DecisionLog, out: list[Instruction]
     ) -> None:
         self._labels, self._handlers, self._log, self._out = labels, handlers, log, out
 
-    def looked(self, pool: Pool, runner: RunnerLoad, running: Sequence[tuple[int, float]], now: float) -> list[Label]:
+    def inspect_running(
+        self, pool: Pool, runner: RunnerLoad, running: Sequence[tuple[int, float]], now: float
+    ) -> list[Label]:
         changes: list[Label] = []
         stuck: set[int] = set()
         for number, since_s in running:
@@ -49,7 +51,7 @@ class OverrunWatch:
             if running_s > STUCK_S:
                 stuck.add(number)
             if pool.form.is_single:
-                self._hard(runner, batch, number, running_s)
+                self._enforce_hard_timeout(runner, batch, number, running_s)
         if stuck and len(stuck) >= runner.slots and runner.state is not RunnerState.DOOMED:
             self._recall(runner, stuck)
         return changes
@@ -69,7 +71,7 @@ class OverrunWatch:
         )
         return self._labels.overran(queue.handler, queue.kind, running_s, now)
 
-    def _hard(self, runner: RunnerLoad, batch: Batch, number: int, running_s: float) -> None:
+    def _enforce_hard_timeout(self, runner: RunnerLoad, batch: Batch, number: int, running_s: float) -> None:
         declared = self._handlers.get(batch.queue.handler)
         timeout_s = None if declared is None else declared.timeout_s
         if timeout_s is None or runner.state is RunnerState.DOOMED:

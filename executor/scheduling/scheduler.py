@@ -42,7 +42,7 @@ class Scheduler:
         handlers: The executor's live mapping of declarations.
         workers: Number of long tasks that may run concurrently in processes.
         source: The first source, whose runners start before any task arrives. Use `add` for others.
-        is_admitted: Whether the caller offers only tasks that `Capacity` has admitted. See `Sender`.
+        uses_admission: Whether the caller offers only tasks that `Capacity` has admitted. See `Sender`.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Scheduler:
         cores: int,
         limits: Limits | None = None,
         source: Source = PLAIN,
-        is_admitted: bool = False,
+        uses_admission: bool = False,
     ) -> None:
         self.labels = labels
         self._log = DecisionLog()
@@ -65,7 +65,7 @@ class Scheduler:
         self.backlog = Backlog(labels, handlers, self.pools, limits or Limits())
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._out)
-        self._sender.is_admitted = is_admitted
+        self._sender.uses_admission = uses_admission
         self.view = CapacityView(labels, handlers, self.backlog)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._out)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
@@ -88,7 +88,7 @@ class Scheduler:
         """Reassign queues after handlers have moved or been removed. `unproven` lists the handlers on trial."""
         if unproven is not None:
             self.backlog.unproven = unproven
-        self._upkeep.see_handlers()
+        self._upkeep.activate_needed_pools()
         self.view.revision += 1
         self.backlog.settle(now)
 
@@ -225,12 +225,12 @@ class Scheduler:
             if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
                 self.backlog.release_handler(handler, now)
 
-    def looked(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
+    def inspect_running(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
         """Inspect a runner's running tasks, given as `(number, start time)` pairs."""
         if runner in self._runners:
             pool, load = self._runners[runner]
             spares, running_long = pool.spares, pool.running_long
-            self._apply_label_changes(self._overrun_watch.looked(pool, load, running, now), now)
+            self._apply_label_changes(self._overrun_watch.inspect_running(pool, load, running, now), now)
             if pool.running_long != running_long:
                 for batch in load.batches:
                     self.backlog.update_loads(pool, batch)
@@ -251,7 +251,7 @@ class Scheduler:
             if task.seq in seqs
         ]
 
-    def waits(self, runner: int, number: int, *, waits: bool) -> None:
+    def set_waiting(self, runner: int, number: int, *, waits: bool) -> None:
         """Lend out a task's slot while it waits for other tasks, or reclaim the slot when it continues."""
         if runner in self._runners:
             pool, load = self._runners[runner]
@@ -262,9 +262,9 @@ class Scheduler:
 
     # Labels, limits, gauges, time.
 
-    def tell(self, labels: Sequence[Label], now: float) -> None:
+    def set_peer_labels(self, labels: Sequence[Label], now: float) -> None:
         """Replace the labels that were received from other nodes."""
-        self._apply_label_changes(self.labels.tell(labels), now)
+        self._apply_label_changes(self.labels.set_peer_labels(labels), now)
         self.view.revision += 1
         for queue in self.backlog.queues():
             self.backlog.update_known(queue, now)
@@ -289,7 +289,7 @@ class Scheduler:
 
     def tick(self, now: float) -> None:
         """Do the periodic work that is due. This may be called at any frequency."""
-        self._upkeep.pressure.turned(now, is_busy=not self.is_idle)
+        self._upkeep.pressure.record_turn(now, is_busy=not self.is_idle)
         if self.backlog.rates:
             self.backlog.fill(now)
         if now - self._refreshed_s < REFRESH_S:

@@ -30,19 +30,19 @@ class Sender:
     """Numbers batches and maintains the counts of pools and handlers.
 
     Attributes:
-        is_admitted: The caller offers tasks by `Capacity`, so each queued long task has been promised a slot. Short
+        uses_admission: The caller offers tasks by `Capacity`, so each queued long task has been promised a slot. Short
             tasks then do not overtake it.
     """
 
     def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
         self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
         self._number = 0
-        self.is_admitted = False
+        self.uses_admission = False
 
     def fill(self, pool: Pool, now: float) -> None:
         """Send batches until the pool has no capacity or no eligible task."""
         while True:
-            if pool.free > 0 and pool.has_place():
+            if pool.free > 0 and pool.has_free_slot():
                 key = self._next(pool, now)
                 if key is None:
                     return
@@ -54,8 +54,8 @@ class Sender:
                     self._out.append(Renice(runner=runner.number))
                 self._send(pool, runner, key[QUEUE], pool.free, now)
             else:
-                runner = pool.place_ahead()
-                if runner is None or (self.is_admitted and self._needs_free_slot(pool, now)):
+                runner = pool.pick_runner_to_send_ahead()
+                if runner is None or (self.uses_admission and self._needs_free_slot(pool, now)):
                     return
                 key = self._next_brief(pool, now)
                 if key is None:
@@ -64,7 +64,7 @@ class Sender:
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
         long = self._best_long(pool, now) if pool.may_start_long() else None
-        if long is not None and (pool.running_long == 0 or self.is_admitted):
+        if long is not None and (pool.running_long == 0 or self.uses_admission):
             return long
         return self._best_short(pool, now) or long
 
@@ -123,7 +123,7 @@ class Sender:
                 tasks_max = max(1, min(tasks_max, free))
         use = self._backlog.uses[queue.handler]
         if use.rate is not None:
-            tasks_max = max(1, min(tasks_max, int(use.starts)))
+            tasks_max = max(1, min(tasks_max, int(use.tokens)))
         tasks, queued_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
         batch = Batch(

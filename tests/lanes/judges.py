@@ -303,7 +303,12 @@ class Laws(Books):
             self.check(world, len(alive) <= most, "L11", f"{len(alive)} processes for io, {most} may be")
         else:
             self.check(world, len(alive) <= world.plan.cores, "L11", f"{len(alive)} runners of {pool.form}")
-            self.check(world, 1 <= pool.each <= 256, "L11", f"{pool.each} places in a runner of {pool.form}")
+            self.check(
+                world,
+                1 <= pool.slots_per_runner <= 256,
+                "L11",
+                f"{pool.slots_per_runner} places in a runner of {pool.form}",
+            )
         self.check(world, 0 <= pool.spares <= pool.spares_max, "L11", f"{pool.spares} spares")
         busy = sum(min(len(runner.batches), runner.slots) for runner in pool.runners.values())
         self.check(world, 1 <= pool.reserve < max(2, pool.slots), "L11", f"reserve {pool.reserve} of {pool.slots}")

@@ -77,7 +77,7 @@ def _took_without_count(self: LaneQueue, queue: HandlerQueue, count: int, *, is_
 
 
 def _tick_without_hello_limit(self: Upkeep, now: float) -> None:
-    self.see_handlers()
+    self.activate_needed_pools()
     for pool in self.pools.values():
         if pool.arrivals.turn(now):
             self._reserve(pool, now)
@@ -97,12 +97,12 @@ MUTANTS: dict[str, Mutant] = {
     "lane limits do not hold": _mutant(Backlog, "lane_free", lambda self, lane: 64),
     "blocked for ever": _mutant(Backlog, "release", lambda self, use, now: None),
     "memory is not guarded": _mutant(Upkeep, "gauges", lambda self, *rest: None),
-    "no hard time-outs": _mutant(OverrunWatch, "_hard", lambda self, *rest: None),
+    "no hard time-outs": _mutant(OverrunWatch, "_enforce_hard_timeout", lambda self, *rest: None),
     "unknown is not bounded": _mutant(Pool, "may_start_unknown", lambda self: True),
     "unknown waits for known": _mutant(Pool, "may_start_unknown", lambda self: False),
-    "sent behind anything": _mutant(Pool, "place_ahead", _ahead_of_anything),
+    "sent behind anything": _mutant(Pool, "pick_runner_to_send_ahead", _ahead_of_anything),
     "labels move no queue": _mutant(Backlog, "relabel", lambda self, *rest: None),
-    "niced runners idle": _mutant(Pool, "has_place", _only_quick_places),
+    "niced runners idle": _mutant(Pool, "has_free_slot", _only_quick_places),
     "the silent are awaited": _mutant(Upkeep, "tick", _tick_without_hello_limit),
     "nothing is recalled": _mutant(OverrunWatch, "_recall", lambda *rest: None),
     "dead runners are not replaced": _mutant(

@@ -21,7 +21,7 @@ from quorate.executor.task import Lane, Limits, Sample, Status, Task
 from tests.lanes.plan import Plan, Stream, Trouble
 from tests.lanes.runner import Run, SimulatedRunner
 
-upkeep.HELLO_S_MAX = SILENT_S = 30.0  # instead of five minutes, of which four and a half would show nothing
+upkeep.STARTUP_S_MAX = SILENT_S = 30.0  # instead of five minutes, of which four and a half would show nothing
 LOOK_S = 0.05
 BEAT_S = 0.5
 GAUGE_S = 1.0
@@ -307,7 +307,7 @@ class World:
             if runner.is_ready:
                 running = runner.running()
                 self._judges.looked(self, runner, running)
-                self.scheduler.looked(runner.number, running, self.now)
+                self.scheduler.inspect_running(runner.number, running, self.now)
 
     def _beat(self) -> None:
         for runner in list(self.runners.values()):

@@ -27,7 +27,7 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
-from quorate.executor.retries import FREE_RULES, OF_DEATHS, SHARED
+from quorate.executor.retries import CRASH_RULES, FREE_RULES, SHARED
 
 HISTORY = "history"  # envelope option: a list of [attempt, at_ms, node, error]
 TRACEBACK = "traceback"  # of the last failed attempt
@@ -168,7 +168,7 @@ def answered_of(options: Mapping[str, Any]) -> int:
     if not isinstance(found, dict):
         return 0
     return sum(
-        count for rule, count in found.items() if type(count) is int and rule not in OF_DEATHS and rule != SHARED
+        count for rule, count in found.items() if type(count) is int and rule not in CRASH_RULES and rule != SHARED
     )
 
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Iterator, Sequence
 from typing import Any
 
 from quorate.executor.task import Sample
-from quorate.executor.waiting import tell_waiting_by
+from quorate.executor.waiting import set_wait_listener
 from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall
 from quorate.executor.worker_process.forms.batch_run import BatchRun
 from quorate.executor.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS, MainThreadInterrupt
@@ -52,7 +52,7 @@ class ProcessForm:
         self._batch: BatchRun | None = None
         self._sample: Sample | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        tell_waiting_by(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
+        set_wait_listener(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
         set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:

@@ -24,7 +24,7 @@ from typing import Any
 from quorate.executor.errors import TaskCancelled, TimeLimitExceeded
 from quorate.executor.ipc.slot_table import SLOTS_MAX
 from quorate.executor.ipc.task_fields import HANDLER, KIND
-from quorate.executor.waiting import tell_waiting_by
+from quorate.executor.waiting import set_wait_listener
 from quorate.executor.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.worker_process.forms.task_thread import TaskThread
 from quorate.executor.worker_process.reporting.meter import Meter
@@ -182,7 +182,7 @@ class ThreadsForm:
     def _work(self, thread: TaskThread) -> None:
         """Run tasks until this thread is surplus or abandoned."""
         meter = Meter(is_alone=False)
-        tell_waiting_by(lambda waits: self._services.side.post(["waits", thread.number, waits]))
+        set_wait_listener(lambda waits: self._services.side.post(["waits", thread.number, waits]))
         self._services.output.enter(thread.capture)
         work = self._wait_for_task(thread)
         while work is not None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from quorate.executor.handlers.http_connection import Connections, HttpAnswer, NoHttpAnswer
+from quorate.executor.handlers.http_connection import Connections, HttpResponse, NoHttpResponse
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(20)]
 
@@ -17,7 +17,9 @@ REQUEST = b"POST / HTTP/1.1\r\nHost: there\r\nContent-Length: 0\r\n\r\n"
 BODY_BYTES_MAX = 1000
 
 
-def ask(says: bytes, *, times: int = 1, hangs_up: bool = False, library: Any = asyncio) -> tuple[list[HttpAnswer], int]:
+def ask(
+    says: bytes, *, times: int = 1, hangs_up: bool = False, library: Any = asyncio
+) -> tuple[list[HttpResponse], int]:
     """Query a server that always responds with `says`. Return the responses and the number of connections used."""
     connections = 0
 
@@ -30,12 +32,12 @@ def ask(says: bytes, *, times: int = 1, hangs_up: bool = False, library: Any = a
                 if hangs_up:
                     break
 
-    async def run() -> list[HttpAnswer]:
+    async def run() -> list[HttpResponse]:
         async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
             there = Connections("127.0.0.1", port, None, body_bytes_max=BODY_BYTES_MAX)
             with contextlib.closing(there):
-                return [await there.ask(REQUEST) for _ in range(times)]
+                return [await there.send(REQUEST) for _ in range(times)]
 
     return library.run(run()), connections
 
@@ -92,7 +94,7 @@ def test_a_response_can_be_delimited_by_closing_the_connection() -> None:
     ],
 )
 def test_an_incomplete_response_is_an_error(says: bytes) -> None:
-    with pytest.raises(NoHttpAnswer):
+    with pytest.raises(NoHttpResponse):
         ask(says, hangs_up=True)
 
 
@@ -114,7 +116,7 @@ def test_a_request_is_resent_when_an_idle_connection_was_closed(abruptly: bool) 
             port = server.sockets[0].getsockname()[1]
             there = Connections("127.0.0.1", port, None, body_bytes_max=BODY_BYTES_MAX)
             with contextlib.closing(there):
-                return [(await there.ask(REQUEST)).status for _ in range(3)]
+                return [(await there.send(REQUEST)).status for _ in range(3)]
 
     assert asyncio.run(run()) == [204] * 3
     assert heard == 3 * len(REQUEST)
@@ -132,10 +134,10 @@ def test_a_previous_response_is_not_returned_for_an_unanswered_request() -> None
         async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
             there = Connections("127.0.0.1", port, None, body_bytes_max=BODY_BYTES_MAX)
-            assert (await there.ask(REQUEST)).status == 204
-            await there.ask(REQUEST)
+            assert (await there.send(REQUEST)).status == 204
+            await there.send(REQUEST)
 
-    with pytest.raises(NoHttpAnswer):
+    with pytest.raises(NoHttpResponse):
         asyncio.run(run())
 
 
@@ -147,5 +149,5 @@ def test_an_oversized_body_is_cut_off() -> None:
 
 def test_oversized_headers_are_an_error() -> None:
     headers = b"".join(b"X-%d: %s\r\n" % (number, b"a" * 4000) for number in range(500))
-    with pytest.raises(NoHttpAnswer, match="headers"):
+    with pytest.raises(NoHttpResponse, match="headers"):
         ask(b"HTTP/1.1 200 OK\r\n" + headers + b"Content-Length: 0\r\n\r\n")

@@ -256,7 +256,7 @@ def test_whatever_happens_to_a_question_is_unknown_with_a_reason(outcome: Outcom
 
 def test_of_a_check_that_returns_none_there_is_an_outcome_also_when_others_are_told_as_numbers() -> None:
     books = Books(1)
-    outcomes = OutcomeTracker(books.scheduler, splits=True)
+    outcomes = OutcomeTracker(books.scheduler, separate_done=True)
     outcomes.expect_check(1, "h", Handler(name="h"))
     outcomes.done(books.runner, books.numbers, [], 1.0)
     (outcome,), done = outcomes.take()
@@ -268,7 +268,7 @@ def test_those_that_are_told_as_numbers_have_their_times_if_they_ran_for_long(
     wall_s: float, told: list[tuple[int, float]]
 ) -> None:
     books = Books(1)
-    outcomes = OutcomeTracker(books.scheduler, splits=True)
+    outcomes = OutcomeTracker(books.scheduler, separate_done=True)
     outcomes.done(books.runner, books.numbers, [[books.numbers[0], wall_s, *SAMPLE[1:]]], 1.0)
     assert outcomes.take() == ([], [1])
     assert outcomes.run_times == told

@@ -21,11 +21,11 @@ PAY, MAIL = Handler(name="pay"), Handler(name="mail")
 
 
 def names(sources: SourceVersions) -> dict[str, tuple[str, ...]]:
-    return {each.source.name: each.handlers for each in sources.statistics(sources.in_force())}
+    return {each.source.name: each.handlers for each in sources.statistics(sources.active_handlers())}
 
 
 def state(sources: SourceVersions) -> tuple[Source, SourceState]:
-    (only,) = sources.statistics(sources.in_force())
+    (only,) = sources.statistics(sources.active_handlers())
     return only.source, only.state
 
 
@@ -40,7 +40,7 @@ def loaded(*sources: Source) -> SourceVersions:
 
 
 def outcome(sources: SourceVersions) -> tuple[str, str, bool]:
-    (only,) = sources.statistics(sources.in_force())
+    (only,) = sources.statistics(sources.active_handlers())
     return only.source.version, only.newest, only.is_loading
 
 
@@ -61,7 +61,7 @@ def test_a_version_without_a_trial_is_never_rolled_back() -> None:
     sources.add(V2, trial=False)
     sources.loaded(V2, [PAY, MAIL], 0.0)
     sources.ran(V2, [], ["pay"] * RUNS)
-    assert (state(sources), sources.leaving, sources.unproven()) == ((V2, SourceState.READY), [SHOP], frozenset())
+    assert (state(sources), sources.obsolete, sources.unproven()) == ((V2, SourceState.READY), [SHOP], frozenset())
 
 
 def test_a_source_travels_as_plain_values() -> None:
@@ -72,7 +72,7 @@ def test_a_source_travels_as_plain_values() -> None:
 
 
 def test_a_handler_belongs_to_the_source_that_declared_it() -> None:
-    assert loaded(SHOP).in_force()["pay"].source == SHOP
+    assert loaded(SHOP).active_handlers()["pay"].source == SHOP
 
 
 @pytest.mark.parametrize("order", [(SHOP, IMAGES), (IMAGES, SHOP)])
@@ -84,7 +84,7 @@ def test_of_two_handlers_of_one_name_the_source_given_first_has_it_whoever_is_lo
     for source in order:
         sources.loaded(source, [Handler(name="both"), Handler(name=source.name)], 0.0)
     assert names(sources) == {"modules": ("both", "modules"), "images": ("images",)}
-    assert sources.troubles == [
+    assert sources.errors == [
         "handlers of images: handler 'both' is ignored, because modules 1 already has a handler with that name"
     ]
 
@@ -97,7 +97,7 @@ def test_a_source_that_cannot_be_loaded_is_told_once_and_costs_the_others_nothin
     sources.failed(IMAGES, "no module named images")
     sources.loaded(SHOP, [PAY], 0.0)
     assert (sources.is_settled, sources.is_any_ready) == (True, True)
-    assert sources.troubles == ["handlers of images: no module named images"]
+    assert sources.errors == ["handlers of images: no module named images"]
     assert [each.state for each in sources.statistics({})] == [SourceState.READY, SourceState.FAILED]
     sources.loaded(IMAGES, [Handler(name="resize")], 0.0)
     assert names(sources)["images"] == ("resize",)
@@ -106,31 +106,31 @@ def test_a_source_that_cannot_be_loaded_is_told_once_and_costs_the_others_nothin
 def test_a_new_version_takes_over_when_it_is_loaded_and_the_old_one_leaves_when_each_handler_did_well() -> None:
     sources = loaded(SHOP)
     assert sources.add(V2)
-    assert (sources.in_force()["pay"].source, sources.leaving) == (SHOP, [])
+    assert (sources.active_handlers()["pay"].source, sources.obsolete) == (SHOP, [])
     sources.loaded(V2, [PAY, MAIL], 1.0)
-    assert (sources.in_force()["pay"].source, sources.unproven()) == (V2, {"pay", "mail"})
+    assert (sources.active_handlers()["pay"].source, sources.unproven()) == (V2, {"pay", "mail"})
     sources.ran(V2, ["pay"], [])
-    assert (state(sources), sources.leaving) == ((V2, SourceState.ON_TRIAL), [])
+    assert (state(sources), sources.obsolete) == ((V2, SourceState.ON_TRIAL), [])
     sources.ran(V2, ["mail"], ["pay"])
-    assert (state(sources), sources.leaving) == ((V2, SourceState.READY), [SHOP])
+    assert (state(sources), sources.obsolete) == ((V2, SourceState.READY), [SHOP])
 
 
 def test_a_version_that_nobody_uses_is_taken_as_it_is_after_a_while() -> None:
     sources = loaded(SHOP, V2)
     sources.tick(TRIAL_S - 1.0)
-    assert sources.leaving == []
+    assert sources.obsolete == []
     sources.tick(TRIAL_S)
-    assert (state(sources), sources.leaving) == ((V2, SourceState.READY), [SHOP])
+    assert (state(sources), sources.obsolete) == ((V2, SourceState.READY), [SHOP])
 
 
 def test_a_version_that_cannot_be_loaded_is_refused_and_the_old_one_goes_on() -> None:
     sources = loaded(SHOP)
     sources.add(V2)
     sources.failed(V2, "SyntaxError")
-    assert (state(sources), sources.leaving) == ((SHOP, SourceState.READY), [V2])
-    assert sources.troubles == ["handlers of modules: version 2 was rejected, and version 1 stays in use: SyntaxError"]
+    assert (state(sources), sources.obsolete) == ((SHOP, SourceState.READY), [V2])
+    assert sources.errors == ["handlers of modules: version 2 was rejected, and version 1 stays in use: SyntaxError"]
     sources.loaded(V2, [PAY], 1.0)  # a runner that had been started before that
-    assert sources.in_force()["pay"].source == SHOP
+    assert sources.active_handlers()["pay"].source == SHOP
 
 
 def test_a_version_whose_first_runs_all_fail_is_taken_back() -> None:
@@ -138,11 +138,11 @@ def test_a_version_whose_first_runs_all_fail_is_taken_back() -> None:
     for _ in range(RUNS - 1):
         sources.ran(V2, [], ["pay"])
         sources.ran(SHOP, ["pay"], [])  # what still ran in the old one
-    assert sources.in_force()["pay"].source == V2
+    assert sources.active_handlers()["pay"].source == V2
     sources.ran(V2, [], ["pay"])
-    assert (state(sources), sources.leaving) == ((SHOP, SourceState.READY), [V2])
-    assert sources.in_force()["mail"].source == SHOP
-    assert "version 2 was rolled back to version 1: the first 5 runs of 'pay' all failed" in sources.troubles[0]
+    assert (state(sources), sources.obsolete) == ((SHOP, SourceState.READY), [V2])
+    assert sources.active_handlers()["mail"].source == SHOP
+    assert "version 2 was rolled back to version 1: the first 5 runs of 'pay' all failed" in sources.errors[0]
 
 
 def test_a_handler_that_failed_before_says_nothing_about_the_new_version() -> None:
@@ -158,7 +158,7 @@ def test_a_handler_that_failed_before_says_nothing_about_the_new_version() -> No
 
 def test_one_goes_back_to_the_last_version_that_was_proven() -> None:
     sources = loaded(SHOP, V2, V3)
-    assert sources.leaving == [V2]
+    assert sources.obsolete == [V2]
     for _ in range(RUNS):
         sources.ran(V3, [], ["mail"])
     assert state(sources) == (SHOP, SourceState.READY)
@@ -168,7 +168,7 @@ def test_a_disabled_source_has_no_handlers_until_it_is_added_again() -> None:
     sources = loaded(SHOP)
     assert sources.disable("modules")
     assert not sources.disable("modules")
-    assert (sources.in_force(), sources.leaving, state(sources)) == ({}, [SHOP], (SHOP, SourceState.DISABLED))
+    assert (sources.active_handlers(), sources.obsolete, state(sources)) == ({}, [SHOP], (SHOP, SourceState.DISABLED))
     assert sources.add(SHOP)
     sources.loaded(SHOP, [PAY], 1.0)
     assert names(sources) == {"modules": ("pay",)}
@@ -180,16 +180,16 @@ def test_a_source_without_runners_keeps_only_the_handlers_that_nobody_else_has()
     for source, names in ((old, "ab"), (new, "bc")):
         assert sources.add(source)
         sources.loaded(source, [Handler(name=name) for name in names], 0.0)
-    assert {name: handler.source.name for name, handler in sources.in_force().items()} == {
+    assert {name: handler.source.name for name, handler in sources.active_handlers().items()} == {
         "a": "old",
         "b": "old",
         "c": "new",
     }
-    sources.step_back("old")
-    assert sources.in_force()["a"].source == old
-    assert sources.in_force()["b"].source == new
+    sources.demote("old")
+    assert sources.active_handlers()["a"].source == old
+    assert sources.active_handlers()["b"].source == new
     # And who has nothing left is forgotten
     sources.loaded(new, [Handler(name=name) for name in "abc"], 0.0)
-    sources.step_back("old")
-    assert sources.leaving == [old]
+    sources.demote("old")
+    assert sources.obsolete == [old]
     assert sources.add(old), "it may come again"

@@ -27,7 +27,7 @@ THREAD = Handler(name="thread", lane=Lane.IO_LONG, threads=True)
 
 
 def desk_of(*handlers: Handler, workers: int = 2, brief_s: float = 0.001) -> Desk:
-    desk = Desk(BRIEF, *handlers, workers=workers, is_admitted=True)
+    desk = Desk(BRIEF, *handlers, workers=workers, uses_admission=True)
     desk.learn("brief", brief_s)
     return desk
 
@@ -153,7 +153,7 @@ def test_a_task_that_waits_for_a_subtask_lends_its_room() -> None:
     desk = desk_of(LONG, workers=1)
     desk.offer("long")
     before, [runner] = desk.core.snapshot(), desk.busy()
-    desk.core.waits(runner, desk.core.numbers(runner)[0], waits=True)
+    desk.core.set_waiting(runner, desk.core.numbers(runner)[0], waits=True)
     desk.turn()
     assert capacity(desk).room("long") == 1
     assert desk.core.snapshot().may_have_more_room_than(before)

@@ -14,9 +14,9 @@ from quorate.executor.labels.cutoff import CUTOFFS_S, Load, delay_s, next_cutoff
 pytestmark = pytest.mark.unit
 
 
-def exponential(rate_s: float, mean_s: float, p95_s: float) -> Load:
+def exponential(runs_per_s: float, mean_s: float, p95_s: float) -> Load:
     is_long = tuple(p95_s > cutoff_s for cutoff_s in CUTOFFS_S)
-    return Load(rate_s=rate_s, mean_s=mean_s, square_s2=2 * mean_s**2, is_long=is_long)
+    return Load(runs_per_s=runs_per_s, mean_s=mean_s, mean_square_s2=2 * mean_s**2, is_long=is_long)
 
 
 THUMB, PDF, TRAIN = (
@@ -28,10 +28,10 @@ EXAMPLE = [THUMB, PDF, TRAIN]
 
 loads = st.lists(
     st.builds(
-        lambda rate_s, mean_s, step, spread: Load(
-            rate_s=rate_s,
+        lambda runs_per_s, mean_s, step, spread: Load(
+            runs_per_s=runs_per_s,
             mean_s=mean_s,
-            square_s2=spread * mean_s**2,
+            mean_square_s2=spread * mean_s**2,
             is_long=tuple(step > number for number in range(len(CUTOFFS_S))),
         ),
         st.floats(0.01, 500.0),
@@ -121,9 +121,9 @@ def test_a_move_is_one_step_towards_a_line_that_is_a_tenth_better(
 
 
 @given(st.floats(0.0, 30.0), st.integers(1, 20))
-def test_one_server_waits_as_long_as_pollaczek_and_khinchine_say(rate_s: float, times: int) -> None:
-    load = exponential(rate_s, 0.03, 0.1)
-    rho = rate_s * 0.03
+def test_one_server_waits_as_long_as_pollaczek_and_khinchine_say(runs_per_s: float, times: int) -> None:
+    load = exponential(runs_per_s, 0.03, 0.1)
+    rho = runs_per_s * 0.03
     naive = rho / (1 - rho) * 0.03 if rho < 1 else math.inf
     assert delay_s([load], 1) == pytest.approx(naive)
     # And more servers never make it longer.

@@ -79,7 +79,7 @@ def test_sums_and_quantiles_are_those_of_all_runs_weighed_one_by_one(
         assert statistics.run_queue_s == pytest.approx(twin.mean(3), rel=1e-6, abs=1e-12)
         assert statistics.io_s == pytest.approx(twin.mean(4), rel=1e-6, abs=1e-12)
         assert statistics.memory_bytes == pytest.approx(twin.mean(5), rel=1e-6, abs=1e-6)
-        assert statistics.square_s2 == pytest.approx(
+        assert statistics.mean_square_s2 == pytest.approx(
             sum(weight * sample.wall_s**2 for weight, sample in twin.rows) / max(1.0, twin.weight())
         )
         assert statistics.share_above(0.1) * max(1.0, twin.weight()) == pytest.approx(
@@ -153,25 +153,25 @@ def test_a_long_run_counts_before_it_has_ended_and_then_only_once() -> None:
     statistics = Statistics()
     statistics.add([wall(0.01)] * 3, 3, 0.0)
     # When one runs for 0.2 s and is not over.
-    statistics.start_long(0.2)
+    statistics.start_overrun(0.2)
     # Then it is part of what is expected.
     assert statistics.quantile_s(0.95) == 0.2
     assert statistics.mean_s == pytest.approx(0.23 / 4)
     assert statistics.weight == 4
     # When a short one ends, it is not that one; when one of 7 s ends, it is.
-    assert not statistics.end_long(0.01)
-    assert statistics.end_long(7.0)
+    assert not statistics.end_overrun(0.01)
+    assert statistics.end_overrun(7.0)
     statistics.add([wall(7.0)], 1, 7.0)
     assert statistics.weight == pytest.approx(4, rel=0.1)
-    assert not statistics.end_long(7.0)
+    assert not statistics.end_overrun(7.0)
 
 
 def test_open_long_runs_are_bounded() -> None:
     statistics = Statistics()
     for number in range(1_000):
-        statistics.start_long(0.2 + number)
+        statistics.start_overrun(0.2 + number)
     assert statistics.weight == 64
-    statistics.forget_open()
+    statistics.forget_overruns()
     assert statistics.is_empty
 
 

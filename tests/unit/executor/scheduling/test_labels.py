@@ -351,7 +351,7 @@ def test_a_declared_lane_wins_and_is_said_to_be_wrong_once() -> None:
 def test_what_others_have_learnt_is_believed_until_it_is_learnt_here() -> None:
     labels = undeclared("h", "other")
     # When
-    [change] = labels.tell([told("h", Lane.IO_LONG)])
+    [change] = labels.set_peer_labels([told("h", Lane.IO_LONG)])
     # Then
     assert (change.lane, change.why) == (Lane.IO_LONG, "learned from the cluster: p95 > 200 ms")
     assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_LONG, Form.IO_PROCESS)
@@ -362,21 +362,21 @@ def test_what_others_have_learnt_is_believed_until_it_is_learnt_here() -> None:
     [own] = run(labels, "h", computing(0.002), 1)
     assert own.lane is Lane.CPU_SHORT
     # And being told the same or nothing again changes nothing any more.
-    assert labels.tell([told("h", Lane.IO_LONG)]) == []
-    assert labels.tell([]) == []
+    assert labels.set_peer_labels([told("h", Lane.IO_LONG)]) == []
+    assert labels.set_peer_labels([]) == []
 
 
 def test_told_short_and_three_overruns_of_its_own_make_it_long() -> None:
     labels = undeclared("h")
-    labels.tell([told("h", Lane.IO_SHORT)])
+    labels.set_peer_labels([told("h", Lane.IO_SHORT)])
     changes = run(labels, "h", waiting(3.0), 3)
     assert [each.lane for each in changes] == [Lane.IO_LONG]
 
 
 def test_what_is_no_longer_told_is_no_longer_believed() -> None:
     labels = undeclared("h", "other")
-    labels.tell([told("h", Lane.CPU_LONG)])
-    changes = labels.tell([told("other", Lane.CPU_LONG)])
+    labels.set_peer_labels([told("h", Lane.CPU_LONG)])
+    changes = labels.set_peer_labels([told("other", Lane.CPU_LONG)])
     assert [(each.handler, each.lane) for each in changes] == [("h", Lane.CPU_SHORT), ("other", Lane.CPU_LONG)]
 
 
@@ -483,7 +483,7 @@ def test_every_change_of_lane_is_told_and_nothing_else(events: list[tuple[str, s
                 now += number
                 changes = labels.tick(now)
             case _:
-                changes = labels.tell([told(name, list(Lane)[count])])
+                changes = labels.set_peer_labels([told(name, list(Lane)[count])])
         for change in changes:
             shown = (change.lane, labels.form(change.handler, ""))
             assert shown != seen[change.handler]

@@ -170,6 +170,6 @@ def test_the_unknown_wait_apart() -> None:
     queue.is_unknown = True
     lane.add(queue, [task(1)], Level.NORMAL, 0.0)
     assert lane.best(unknown=False) is None
-    assert lane.best(unknown=True, may=lambda handler: False) is None
-    lane.known(queue, is_unknown=False, now=0.1)
+    assert lane.best(unknown=True, is_eligible=lambda handler: False) is None
+    lane.set_unknown(queue, is_unknown=False, now=0.1)
     assert (lane.best(unknown=True), drained(lane, 0.1)) == (None, [("a", 1)])

@@ -11,8 +11,8 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Kind, Source
 from quorate.executor.labels.labels import Labels
 from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
-from quorate.executor.pools.upkeep import ABANDONED_MAX, HELLO_S_MAX, RSS_GROWTH_BYTES_MAX
-from quorate.executor.scheduling.backlog import DEATHS_IN_COMPANY, QUEUE_IDLE_S
+from quorate.executor.pools.upkeep import ABANDONED_MAX, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
+from quorate.executor.scheduling.backlog import DEATHS_BEFORE_ISOLATION, QUEUE_IDLE_S
 from quorate.executor.scheduling.overrun_watch import HARD_AFTER_S
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Form, Lane, Level, Limits, Sample, Status, Task
@@ -26,11 +26,13 @@ class Desk:
     """A scheduler, and a shell that starts every runner at once and remembers what each was sent. `importing`: the runners of these forms
     are started, and not ready."""
 
-    def __init__(self, *handlers: Handler, workers: int = 2, is_admitted: bool = False) -> None:
+    def __init__(self, *handlers: Handler, workers: int = 2, uses_admission: bool = False) -> None:
         self.now = 0.0
         self.handlers = {handler.name: handler for handler in handlers}
         self.labels = Labels(self.handlers)
-        self.core = Scheduler(self.labels, handlers=self.handlers, workers=workers, cores=2, is_admitted=is_admitted)
+        self.core = Scheduler(
+            self.labels, handlers=self.handlers, workers=workers, cores=2, uses_admission=uses_admission
+        )
         self.sent: dict[int, list[Send]] = {}
         self.told: list[Instruction] = []
         self.seq = 0
@@ -76,7 +78,7 @@ class Desk:
         """The first task of this runner runs for so long."""
         self.now += after_s
         first = self.core.numbers(runner)[0]
-        self.core.looked(runner, [(first, self.now - after_s)], self.now)
+        self.core.inspect_running(runner, [(first, self.now - after_s)], self.now)
         return self.turn()
 
     def end(self, runner: int) -> list[Instruction]:
@@ -290,8 +292,8 @@ def test_a_runner_that_says_nothing_is_given_up() -> None:
     desk.core.gone(desk.core.runners()[0].number, 1.0, early=False)
     (start,) = of(desk.core.instructions(1.0), Start)
     assert isinstance(start, Start)
-    desk.core.tick(1.0 + HELLO_S_MAX + 0.6)
-    (kill,) = of(desk.core.instructions(1.0 + HELLO_S_MAX + 0.6), Kill)
+    desk.core.tick(1.0 + STARTUP_S_MAX + 0.6)
+    (kill,) = of(desk.core.instructions(1.0 + STARTUP_S_MAX + 0.6), Kill)
     assert isinstance(kill, Kill)
     assert (kill.runner, kill.number) == (start.runner, None)
 
@@ -337,7 +339,7 @@ def test_an_event_loop_that_hangs_is_killed_for_the_task_that_holds_it() -> None
 
 def test_what_died_twice_runs_alone_in_a_process() -> None:
     desk = Desk(Handler(name="aio", is_async=True))
-    ((runner, _),) = sends(desk.offer("aio", attempt=1 + DEATHS_IN_COMPANY))
+    ((runner, _),) = sends(desk.offer("aio", attempt=1 + DEATHS_BEFORE_ISOLATION))
     assert desk.form(runner).is_single
     ((runner, _),) = sends(desk.offer("aio"))
     assert desk.form(runner) is Form.LOOP
@@ -346,16 +348,16 @@ def test_what_died_twice_runs_alone_in_a_process() -> None:
 def test_what_died_twice_and_only_waits_has_many_processes() -> None:
     """Else what was interrupted by the deaths of its nodes would run one after the other."""
     desk = Desk(Handler(name="aio", lane=Lane.IO_LONG, is_async=True), workers=1)
-    sent = sends(desk.offer("aio", 20, attempt=1 + DEATHS_IN_COMPANY))
+    sent = sends(desk.offer("aio", 20, attempt=1 + DEATHS_BEFORE_ISOLATION))
     assert {desk.form(runner) for runner, _ in sent} == {Form.IO_PROCESS}
     assert len({runner for runner, _ in sent}) == len(sent) == 3
 
 
 def test_what_only_failed_before_stays_in_company() -> None:
     desk = Desk(Handler(name="aio", is_async=True))
-    ((runner, _),) = sends(desk.offer("aio", attempt=9, answered=9 - DEATHS_IN_COMPANY))
+    ((runner, _),) = sends(desk.offer("aio", attempt=9, answered=9 - DEATHS_BEFORE_ISOLATION))
     assert desk.form(runner) is Form.LOOP
-    ((runner, _),) = sends(desk.offer("aio", attempt=9, answered=9 - DEATHS_IN_COMPANY - 1))
+    ((runner, _),) = sends(desk.offer("aio", attempt=9, answered=9 - DEATHS_BEFORE_ISOLATION - 1))
     assert desk.form(runner).is_single
 
 
@@ -623,7 +625,7 @@ def test_a_handler_that_comes_from_another_source_now_takes_its_queue_along() ->
 def test_runners_of_a_remote_source_come_and_go_by_themselves() -> None:
     far = Source(name="far", kind=Kind.REMOTE)
     desk = Desk(Handler(name="resize", lane=Lane.CPU_SHORT, source=far, isolate=True))
-    assert sends(desk.offer("resize", 5, attempt=1 + DEATHS_IN_COMPANY)) == []
+    assert sends(desk.offer("resize", 5, attempt=1 + DEATHS_BEFORE_ISOLATION)) == []
     first, second = (desk.core.arrived(far, 2, desk.now) for _ in range(2))
     desk.sent.update({first: [], second: []})
     assert sorted(runner for runner, _ in sends(desk.turn())) == [first, first, second, second]

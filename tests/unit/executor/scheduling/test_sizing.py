@@ -20,7 +20,7 @@ WEB = Sample(0.0205, 0.0005, 0.02)
 
 @pytest.fixture
 def pool() -> Pool:
-    pool = Pool(Form.THREADS, each=8, cores=2)
+    pool = Pool(Form.THREADS, slots_per_runner=8, cores=2)
     runner = RunnerLoad(1, Form.THREADS, slots=8, started_s=0.0)
     runner.state = RunnerState.READY
     pool.runners[1] = runner
@@ -56,7 +56,7 @@ def test_threads_that_mostly_wait_are_as_many_as_keep_a_core_three_quarters_busy
     sizing.measured([WEB] * 4, 64)
     fill(pool, running=8, waiting=5, now=0.0)
     ((decision, why),) = sizing.tick(1.0)
-    assert (decision, pool.each, pool.slots) == ("threads 8 -> 31", 31, 31)
+    assert (decision, pool.slots_per_runner, pool.slots) == ("threads 8 -> 31", 31, 31)
     assert "40.0 times" in why
 
 
@@ -69,13 +69,13 @@ def test_few_tasks_say_how_many_threads_there_should_be_if_they_took_long(
     fill(pool, running=8, waiting=500, now=0.0)
     pool.lanes[Lane.IO_SHORT].median_wait_s = 0.2
     sizing.tick(1.0)
-    assert pool.each == threads
+    assert pool.slots_per_runner == threads
 
 
 def test_they_stay_as_they_are_while_nothing_waits(pool: Pool, sizing: Sizing) -> None:
     sizing.measured([WEB] * 4, 64)
     fill(pool, running=6, waiting=0, now=0.0)
-    assert (sizing.tick(1.0), pool.each) == ([], 8)
+    assert (sizing.tick(1.0), pool.slots_per_runner) == ([], 8)
 
 
 def test_more_are_added_while_tasks_wait_longer_than_a_tenth_of_their_run(pool: Pool, sizing: Sizing) -> None:
@@ -83,7 +83,7 @@ def test_more_are_added_while_tasks_wait_longer_than_a_tenth_of_their_run(pool: 
     fill(pool, running=8, waiting=5, now=0.0)
     pool.lanes[Lane.IO_SHORT].median_wait_s = 0.2
     sizing.tick(1.0)
-    assert pool.each == 9
+    assert pool.slots_per_runner == 9
 
 
 def test_none_is_added_when_the_core_is_used_up(pool: Pool, sizing: Sizing) -> None:
@@ -93,29 +93,29 @@ def test_none_is_added_when_the_core_is_used_up(pool: Pool, sizing: Sizing) -> N
     for second in range(1, 20):
         sizing.measured([Sample(0.01, 0.01)], 98)
         sizing.tick(float(second))
-    assert pool.each < 14
+    assert pool.slots_per_runner < 14
 
 
 def test_idle_threads_go_one_by_one(pool: Pool, sizing: Sizing) -> None:
-    pool.each = pool.slots = 20
+    pool.slots_per_runner = pool.slots = 20
     for tick in range(200):
         sizing.tick(tick / 2)
-    assert pool.each == 20 - 14
+    assert pool.slots_per_runner == 20 - 14
 
 
 def test_they_never_leave_their_bounds(pool: Pool, sizing: Sizing) -> None:
     sizing.measured([Sample(10.0, 0.0001, 10.0)] * 4, 64)
     fill(pool, running=8, waiting=5, now=0.0)
     sizing.tick(1.0)
-    assert pool.each == THREADS_MAX
+    assert pool.slots_per_runner == THREADS_MAX
     sizing.total_max = 12
     sizing.tick(2.0)
-    assert pool.each == 12
+    assert pool.slots_per_runner == 12
     for tick in range(4, 4_000):
         pool.busy = 0
         pool.lanes[Lane.IO_SHORT].queued = 0
         sizing.tick(tick / 2)
-    assert pool.each == THREADS_MIN
+    assert pool.slots_per_runner == THREADS_MIN
 
 
 def test_a_core_that_is_used_up_for_half_a_minute_gets_another_process(pool: Pool, sizing: Sizing) -> None:
@@ -124,11 +124,11 @@ def test_a_core_that_is_used_up_for_half_a_minute_gets_another_process(pool: Poo
         sizing.measured([Sample(0.01, 0.01)], 98)
         decisions += [text for text, _ in sizing.tick(float(second)) if text.startswith("processes")]
     assert decisions == ["processes 1 -> 2"]
-    assert pool.slots == 2 * pool.each
+    assert pool.slots == 2 * pool.slots_per_runner
 
 
 def test_runners_are_told_their_new_size_and_the_first_has_the_places_of_spares(pool: Pool, sizing: Sizing) -> None:
-    pool.each, pool.slots, pool.running_long = 10, 10, 11
+    pool.slots_per_runner, pool.slots, pool.running_long = 10, 10, 11
     assert sizing.fit() == [Resize(runner=1, slots=12)]
 
 
@@ -171,7 +171,7 @@ def late(pressure: Pressure, now: float) -> float:
     """The executor's thread comes round 80 ms late for a while."""
     for _ in range(100):
         now += 0.13
-        pressure.turned(now, is_busy=True)
+        pressure.record_turn(now, is_busy=True)
     return now
 
 
@@ -179,11 +179,11 @@ def test_one_long_place_is_closed_when_cores_are_short_and_the_executor_itself_i
     pressure = Pressure()
     now = late(pressure, 100.0)
     assert pressure.gauges(0.1, 50.0, 4, now)
-    assert pressure.squeezed == 1
+    assert pressure.closed_long_slots == 1
     assert not pressure.gauges(0.1, 50.0, 3, now + 1.0)
     pressure.gauges(0.1, 5.0, 3, now + 2.0)
     assert pressure.gauges(0.1, 5.0, 3, now + 2.0 + CALM_S)
-    assert pressure.squeezed == 0
+    assert pressure.closed_long_slots == 0
 
 
 def test_two_long_places_stay_open_whatever_happens() -> None:
@@ -195,5 +195,5 @@ def test_two_long_places_stay_open_whatever_happens() -> None:
 def test_an_idle_executor_that_turns_rarely_is_not_late() -> None:
     pressure = Pressure()
     for second in range(100, 200):
-        pressure.turned(float(second), is_busy=False)
+        pressure.record_turn(float(second), is_busy=False)
     assert pressure.lag_s == 0.0

@@ -10,14 +10,14 @@ from quorate.executor.decision_log import DecisionLog
 from quorate.executor.pools.instructions import Drain, Instruction, Start
 from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerState
-from quorate.executor.pools.staffing import EXCHANGE_EVERY_S, Staffing
+from quorate.executor.pools.staffing import REPLACE_NICED_EVERY_S, Staffing
 from quorate.executor.task import Form
 
 pytestmark = pytest.mark.unit
 
 
 def made(slots: int) -> tuple[Pool, Staffing, list[Instruction]]:
-    pool = Pool(Form.PROCESS, each=1, cores=2)
+    pool = Pool(Form.PROCESS, slots_per_runner=1, cores=2)
     pool.slots = slots
     out: list[Instruction] = []
     return pool, Staffing(itertools.count(1).__next__, DecisionLog(), out), out
@@ -44,7 +44,7 @@ def test_processes_that_were_niced_and_are_idle_again_do_not_pile_up_and_quick_o
             runner.is_long = True  # its task turned out long, and ended
         step(pool, staffing, out, float(second))
         assert len(pool.runners) == pool.slots + 1
-    for second in range(61, 61 + 3 * int(EXCHANGE_EVERY_S)):
+    for second in range(61, 61 + 3 * int(REPLACE_NICED_EVERY_S)):
         step(pool, staffing, out, float(second))
     assert sum(not runner.is_long for runner in pool.runners.values()) > pool.reserve
 
