@@ -1,4 +1,4 @@
-"""What a broker may do at any time: refuse a record or a commit, move, lose records."""
+"""Producers and consumers cope with a broker that refuses records or commits, changes leader, or loses records."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def broker() -> Iterator[MockKafka]:
         yield started
 
 
-def test_a_broker_that_lost_records_ends_no_producer_and_each_record_gets_an_answer(broker: MockKafka) -> None:
+def test_a_producer_survives_an_out_of_order_sequence_error(broker: MockKafka) -> None:
     broker.make_topic("q.results")
     producer = TaskProducer(broker.address, acks="all", name="results")
 
@@ -49,9 +49,11 @@ def test_a_broker_that_lost_records_ends_no_producer_and_each_record_gets_an_ans
     producer.stop()
 
 
-def test_records_that_a_new_leader_refuses_are_stored_though_it_takes_the_next_ones(broker: MockKafka) -> None:
-    """A broker takes any first number of a producer that it does not know. The library's idempotent producer concludes from it that those
-    before are stored too, and says so."""
+def test_a_record_refused_by_a_new_leader_is_stored_even_if_later_ones_are_accepted(broker: MockKafka) -> None:
+    """A broker accepts any first sequence number from an unknown producer.
+
+    The library's idempotent producer then wrongly reports the earlier records as stored too.
+    """
     # Given a producer that is connected, and a partition that has none of its records
     broker.make_topic("q.t", partitions=2)
     producer = TaskProducer(broker.address, acks="all", name="results")
@@ -66,7 +68,7 @@ def test_records_that_a_new_leader_refuses_are_stored_though_it_takes_the_next_o
         time.sleep(0.1)
     assert [answers.get(timeout=WITHIN_S) for _ in range(2)] == [[(0, None)]] * 2
     producer.stop()
-    # Then what was acknowledged is there
+    # Then both acknowledged records are stored
     broker.answer_after(0)
     assert {0, 1} <= set(read_record_keys(broker.address, ["q.t"], timeout_s=WITHIN_S))
 
@@ -106,7 +108,7 @@ def test_a_refused_commit_is_repeated_until_kafka_has_it(
     assert failures.empty()
 
 
-def test_a_reader_that_may_not_read_says_so_with_what_to_do(
+def test_a_consumer_authorization_error_is_logged_with_advice(
     broker: MockKafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.make_topic("q.t")

@@ -1,4 +1,4 @@
-"""A cluster that rested for longer than Kafka keeps the offsets of groups without members."""
+"""Tests a cluster that was stopped for longer than Kafka retains the offsets of an empty consumer group."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FORGOTTEN = {"offsets.retention.minutes": "1", "offsets.retention.check.interval
 SOON_S = 20.0
 
 
-def test_new_work_starts_within_seconds_and_nothing_runs_again(
+def test_after_offsets_expire_new_tasks_start_promptly_and_none_reruns(
     kafka_parts: None, tmp_path: Path, topic_prefix: str
 ) -> None:
     broker = DevBroker(tmp_path / "broker", properties=FORGOTTEN)
@@ -38,7 +38,7 @@ def test_new_work_starts_within_seconds_and_nothing_runs_again(
         )
 
     try:
-        # Given tasks that are done, and a group that is forgotten
+        # Given finished tasks, and a consumer group whose offsets have expired
         before = cluster()
         [node] = before.up()["nodes"]
         with Client(node["api"], timeout_s=60) as client:

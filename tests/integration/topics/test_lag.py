@@ -1,4 +1,4 @@
-"""The backlog as a real broker tells it."""
+"""Tests reading the backlog (consumer lag) from a real broker."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.integration
 
 
 def fill(kafka: str, topic: str, records: int) -> None:
-    """All stand in partition 0."""
+    """Create the topic, and write the records to partition 0."""
     ensure_topics(kafka, [topic])
     producer = Producer({"bootstrap.servers": kafka})
     for _ in range(records):
@@ -75,7 +75,7 @@ def test_tasks_that_the_committed_checkpoint_shows_as_finished_are_not_counted(k
         assert uncompleted_tasks(kafka, topic_prefix, lambda _: False, timeout_s=20.0) == {"mail": expected}
 
 
-def test_what_was_never_committed_and_what_was_not_yet_is_backlog(kafka: str, topic_prefix: str) -> None:
+def test_lag_counts_all_uncommitted_records(kafka: str, topic_prefix: str) -> None:
     # Given ten records each, four of the second topic's committed
     never, some = f"{topic_prefix}.never", f"{topic_prefix}.some"
     for topic in (never, some):
@@ -87,12 +87,12 @@ def test_what_was_never_committed_and_what_was_not_yet_is_backlog(kafka: str, to
     lags = reader.read(20.0)
     reader.close()
 
-    # Then the rest is left
+    # Then the uncommitted records are counted
     assert lags == {never: 10, some: 6}
 
 
-def test_a_broker_that_has_just_started_is_asked_without_harm(broker: DevBroker, topic_prefix: str) -> None:
-    """Its coordinators are still loading: an AdminClient that asks for offsets then takes the process with it."""
+def test_lag_can_be_read_from_a_broker_that_has_just_started(broker: DevBroker, topic_prefix: str) -> None:
+    """Its coordinators are still loading, and an AdminClient that requests offsets then crashes the process."""
     topics = [f"{topic_prefix}.{number}" for number in range(6)]
     for topic in topics:
         fill(broker.bootstrap, topic, 1)
@@ -101,7 +101,7 @@ def test_a_broker_that_has_just_started_is_asked_without_harm(broker: DevBroker,
     reader.close()
 
 
-def test_it_goes_on_when_the_broker_has_started_again(broker: DevBroker, topic_prefix: str) -> None:
+def test_lag_reader_survives_a_broker_restart(broker: DevBroker, topic_prefix: str) -> None:
     fill(broker.bootstrap, topic_prefix, 3)
     reader = LagReader(broker.bootstrap, topic_prefix, [topic_prefix])
     assert reader.read(20.0) == {topic_prefix: 3}
@@ -110,7 +110,7 @@ def test_it_goes_on_when_the_broker_has_started_again(broker: DevBroker, topic_p
     reader.close()
 
 
-def test_a_topic_that_was_just_made_is_asked_until_it_has_a_leader(kafka: str, topic_prefix: str) -> None:
+def test_reading_end_offsets_waits_for_the_leader_of_a_new_topic(kafka: str, topic_prefix: str) -> None:
     for number in range(5):
         topic = f"{topic_prefix}.new{number}"
         ends = TopicEnds(kafka, [topic])

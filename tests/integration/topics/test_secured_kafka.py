@@ -1,4 +1,4 @@
-"""A Kafka as companies have it: nodes log in, and say in one sentence why they cannot."""
+"""Nodes authenticate to a Kafka broker with TLS, SASL and ACLs, and explain each failure in one sentence."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ LOGINS: dict[str, Callable[[SecuredKafka], dict[str, str]]] = {
 
 
 @pytest.mark.parametrize("login", LOGINS)
-def test_every_client_of_a_node_logs_in(secured: SecuredKafka, login: str) -> None:
+def test_every_kafka_client_of_a_node_authenticates(secured: SecuredKafka, login: str) -> None:
     # Given
     reached, topic = access(LOGINS[login](secured)), f"every.{login}"
     ensure_topics(reached, [topic])
@@ -99,7 +99,7 @@ def test_every_client_of_a_node_logs_in(secured: SecuredKafka, login: str) -> No
     delete_below(reached, {(topic, number): 0 for number in range(6)})
 
 
-def test_a_node_may_log_in_with_a_token(secured: SecuredKafka) -> None:
+def test_a_node_authenticates_with_an_oauth_token(secured: SecuredKafka) -> None:
     with token_endpoint() as url:
         reached = access(secured.token(url))
         ensure_topics(reached, ["token"])
@@ -146,7 +146,7 @@ REFUSALS: dict[str, tuple[Callable[[SecuredKafka], dict[str, str]], str]] = {
 
 
 @pytest.mark.parametrize("wrong", REFUSALS)
-def test_what_keeps_a_node_out_is_named_within_seconds(secured: SecuredKafka, wrong: str) -> None:
+def test_a_connection_misconfiguration_is_named_within_seconds(secured: SecuredKafka, wrong: str) -> None:
     properties, said = REFUSALS[wrong]
 
     def be_refused() -> None:
@@ -157,7 +157,9 @@ def test_what_keeps_a_node_out_is_named_within_seconds(secured: SecuredKafka, wr
     assert_fast_once(timed(be_refused), below_s=TOLD_WITHIN_S, tries=4)
 
 
-def test_a_running_node_that_is_refused_says_so_once(secured: SecuredKafka, caplog: pytest.LogCaptureFixture) -> None:
+def test_an_authentication_failure_at_runtime_is_logged_once(
+    secured: SecuredKafka, caplog: pytest.LogCaptureFixture
+) -> None:
     producer = TaskProducer(access(secured.scram(password="changed")), acks="all", name="test")
     deadline = time.monotonic() + WITHIN_S
     while not caplog.records:
@@ -174,7 +176,7 @@ def test_a_client_without_a_login_is_pointed_to_the_protocol(secured: SecuredKaf
         connect(secured.broker.address_of("SCRAM"), 1.0)
 
 
-def test_a_right_that_is_missing_is_named_with_what_to_do(secured: SecuredKafka) -> None:
+def test_a_missing_acl_is_reported_with_advice(secured: SecuredKafka) -> None:
     guest = access(secured.scram(GUEST, GUEST_PASSWORD))
     with pytest.raises(SettingsError, match=f"does not let the user '{GUEST}' create topic guests: allow `create`"):
         ensure_topics(guest, ["guests"])

@@ -1,4 +1,4 @@
-"""A Kafka that is far away, busy or large takes its time to list the topics, and is not taken for absent."""
+"""A broker that is slow to return metadata, because it is distant, busy or large, is not treated as unavailable."""
 
 import pytest
 
@@ -19,7 +19,7 @@ WITHIN_S = 40.0
 
 @pytest.fixture(scope="module")
 def ways(kafka_parts, tmp_path_factory):
-    """To one broker: the direct one, and one on which each answer is late."""
+    """Yield two addresses of one broker: a direct one, and one that delays every response."""
     broker = DevBroker(tmp_path_factory.mktemp("slow"), listeners={"FAR": "PLAINTEXT"}, listeners_dialled_at=PROXY_HOST)
     far, [peer] = broker.address_of("FAR"), free_addresses(1)
     try:
@@ -31,13 +31,13 @@ def ways(kafka_parts, tmp_path_factory):
         broker.stop()
 
 
-def test_a_node_finds_it(ways):
+def test_connect_succeeds_with_a_slow_broker(ways):
     _, far = ways
     _, metadata = connect(far, WITHIN_S)
     assert len(metadata.brokers) == 1
 
 
-def test_what_is_done_with_is_deleted(ways):
+def test_records_are_deleted_with_a_slow_broker(ways):
     near, far = ways
     producer = TaskProducer(near, acks="all", name="test")
     assert producer.produce_many([(TOPIC, b"key", b"x")], timeout_s=WITHIN_S) == [None]

@@ -1,4 +1,4 @@
-"""Records are sent many at a time, and each gets an answer of its own: stored, or the reason why not."""
+"""The producer sends records in batches, and reports success or an error for each record."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def producer(kafka: str) -> Iterator[TaskProducer]:
 
 @pytest.fixture
 def lonely() -> Iterator[TaskProducer]:
-    """Its broker does not exist."""
+    """Yield a producer whose broker does not exist."""
     (port,) = free_ports(1)
     made = TaskProducer(f"127.0.0.1:{port}", acks="1", name="test", timeout_s=0.5)
     yield made
     made.stop(0.1)
 
 
-def test_among_many_one_that_is_too_large_is_refused_and_the_others_are_stored(
+def test_an_oversized_record_fails_without_affecting_its_batch(
     producer: TaskProducer, kafka: str, topic_prefix: str
 ) -> None:
     topic = f"{topic_prefix}.some"
@@ -56,9 +56,7 @@ def test_among_many_one_that_is_too_large_is_refused_and_the_others_are_stored(
     assert stored == [key for key in range(1, 21) if key != 7]
 
 
-def test_every_record_is_answered_once_in_whatever_pieces(
-    producer: TaskProducer, kafka: str, topic_prefix: str
-) -> None:
+def test_every_record_gets_exactly_one_delivery_report(producer: TaskProducer, kafka: str, topic_prefix: str) -> None:
     topic = f"{topic_prefix}.some"
     ensure_topics(kafka, [topic])
     heard: queue.SimpleQueue[list[Answer]] = queue.SimpleQueue()
@@ -70,7 +68,7 @@ def test_every_record_is_answered_once_in_whatever_pieces(
     assert {reason for _, reason in answers} == {None}
 
 
-def test_without_a_broker_the_caller_is_told_in_time() -> None:
+def test_produce_many_times_out_without_a_broker() -> None:
     patient = TaskProducer(f"127.0.0.1:{free_ports(1)[0]}", acks="1", name="test", timeout_s=3600.0)
     try:
         (reason,) = patient.produce_many([("some", b"key", b"value")], timeout_s=0.2)
@@ -79,7 +77,7 @@ def test_without_a_broker_the_caller_is_told_in_time() -> None:
     assert reason == "no acknowledgement from Kafka in time"
 
 
-def test_a_full_queue_refuses_what_is_too_much_at_once(lonely: TaskProducer) -> None:
+def test_a_full_queue_refuses_the_excess_records_immediately(lonely: TaskProducer) -> None:
     heard: queue.SimpleQueue[list[Answer]] = queue.SimpleQueue()
     lonely.send("some", [(b"key", b"")] * (PRODUCER_QUEUE_RECORDS_MAX + 3), heard.put)
     refused = heard.get(timeout=WITHIN_S)

@@ -1,4 +1,4 @@
-"""A cluster on three brokers, of which one dies for good."""
+"""Tests a cluster on three brokers: topic replication, and the permanent loss of one broker."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def trio(kafka_parts: None, tmp_path: Path) -> Iterator[Trio]:
     made.stop()
 
 
-def test_topics_get_three_copies_though_one_broker_was_up_first(trio: Trio, topic_prefix: str) -> None:
+def test_topics_get_three_replicas_even_if_one_broker_starts_first(trio: Trio, topic_prefix: str) -> None:
     first, *others = trio.brokers
     first.start()
 
@@ -56,7 +56,7 @@ def test_topics_get_three_copies_though_one_broker_was_up_first(trio: Trio, topi
     assert {one.copies for one in survey(trio.address, topic_prefix, nodes=3)} == {3}
 
 
-def test_no_task_is_lost_with_a_broker(
+def test_no_task_is_lost_when_a_broker_dies(
     trio: Trio, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORATE_ACKS", "all")

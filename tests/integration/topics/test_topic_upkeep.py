@@ -1,4 +1,4 @@
-"""Topics get their retention also when Kafka is away at the moment that a node first tries."""
+"""Tests topic setup at startup: retention after a Kafka outage, and the partition count."""
 
 import logging
 import threading

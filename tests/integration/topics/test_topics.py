@@ -1,4 +1,4 @@
-"""Topics are what the promise needs, whoever made them, and what is done with leaves the disk."""
+"""Tests creating and repairing topics, whoever created them, and deleting committed records."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def settings_of(kafka: str, topic: str) -> dict[str, str]:
     return {name: entry.value for name, entry in found.result(10).items()}
 
 
-def test_a_topic_that_would_delete_what_waits_is_repaired(kafka: str, topic_prefix: str) -> None:
-    # Given topics of somebody else
+def test_a_topic_whose_retention_would_delete_queued_tasks_is_repaired(kafka: str, topic_prefix: str) -> None:
+    # Given topics that were created with other settings
     made = [tasks_topic(topic_prefix), dead_topic(topic_prefix)]
     sized = {"retention.bytes": "1000000", "retention.ms": "60000", "cleanup.policy": "compact"}
     admin = AdminClient({"bootstrap.servers": kafka})
@@ -58,17 +58,17 @@ def test_a_topic_that_would_delete_what_waits_is_repaired(kafka: str, topic_pref
     until(lambda: wanted_settings(made[0], 1).items() <= settings_of(kafka, made[0]).items(), "the last step is done")
 
 
-def test_a_topic_that_the_broker_hears_of_late_gets_its_retention(kafka: str, topic_prefix: str) -> None:
+def test_retention_is_set_on_a_topic_that_appears_late(kafka: str, topic_prefix: str) -> None:
     topic = f"{topic_prefix}.results"
     with ThreadPoolExecutor(1) as node:
         refusal = node.submit(keep_for, kafka, topic, 3600.0, 60.0, timeout_s=30.0)
-        wait([refusal], 1.0)  # for its first question
+        wait([refusal], 1.0)  # lets its first request find no topic
         ensure_topics(kafka, [topic])
         assert refusal.result() is None
     until(lambda: settings_of(kafka, topic)["retention.ms"] == "3600000", "the broker has the retention")
 
 
-def test_a_topic_that_never_comes_is_named(kafka: str, topic_prefix: str) -> None:
+def test_keep_for_reports_a_topic_that_never_appears(kafka: str, topic_prefix: str) -> None:
     assert f"retention of {topic_prefix} was not set" in keep_for(kafka, topic_prefix, 3600.0, 60.0, timeout_s=0.5)
 
 
@@ -78,8 +78,8 @@ def run_topics(kafka: str, prefix: str, how: str) -> str:
     return ended.stdout
 
 
-def test_the_printed_commands_make_topics_as_needed(kafka: str, topic_prefix: str) -> None:
-    # Given one topic of somebody else, and no other
+def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_prefix: str) -> None:
+    # Given only the task topic, created with other settings
     lane = tasks_topic(topic_prefix)
     admin = AdminClient({"bootstrap.servers": kafka})
     sized = {"retention.ms": "60000", "segment.bytes": str(SEGMENT_BYTES)}
@@ -107,7 +107,7 @@ def test_the_printed_commands_make_topics_as_needed(kafka: str, topic_prefix: st
     add_partitions(kafka, [lane], nodes=3)
     # Then
     deadline = time.monotonic() + 20
-    while (left := run_topics(kafka, topic_prefix, "--commands")) != "":  # the broker tells it a moment later
+    while (left := run_topics(kafka, topic_prefix, "--commands")) != "":  # the broker reports the change a moment later
         assert time.monotonic() < deadline, left
     shown = {one["topic"]: one for one in json.loads(run_topics(kafka, topic_prefix, "--json"))}
     assert shown[lane] == {
@@ -122,13 +122,11 @@ def test_the_printed_commands_make_topics_as_needed(kafka: str, topic_prefix: st
 
 
 @pytest.mark.slow  # a broker and a cluster of its own
-def test_where_brokers_make_topics_by_themselves_none_comes_from_asking(
-    kafka_parts: None, topic_prefix: str, tmp_path: Path
-) -> None:
+def test_metadata_requests_do_not_auto_create_topics(kafka_parts: None, topic_prefix: str, tmp_path: Path) -> None:
     broker = DevBroker(tmp_path / "broker", properties={"auto.create.topics.enable": "true", "num.partitions": "1"})
     kafka = broker.start()
     try:
-        # When somebody looks, and nodes start
+        # When the topics are inspected, and nodes start
         run_topics(kafka, topic_prefix, "--json")
         assert [
             name for name in AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=10).topics if "." in name
@@ -140,7 +138,7 @@ def test_where_brokers_make_topics_by_themselves_none_comes_from_asking(
                 client.submit("count_syntax", str(tmp_path), str(tmp_path / "counts"))
         finally:
             cluster.down()
-        # Then each topic is as nodes make it
+        # Then every topic has the settings that nodes require
         assert run_topics(kafka, topic_prefix, "--commands") == ""
     finally:
         broker.stop()
@@ -164,7 +162,7 @@ def test_the_task_topic_gets_two_partitions_per_voter_and_legacy_topics_count_on
     assert [name for name in legacy_topics(topic_prefix) if name in commands] == []
 
 
-def test_what_a_group_has_committed_can_be_deleted_and_the_group_goes_on(kafka: str, topic_prefix: str) -> None:
+def test_deleting_committed_records_does_not_change_the_lag(kafka: str, topic_prefix: str) -> None:
     # Given
     topic = tasks_topic(topic_prefix)
     ensure_topics(kafka, [topic])
@@ -180,7 +178,7 @@ def test_what_a_group_has_committed_can_be_deleted_and_the_group_goes_on(kafka: 
     # When
     deleter, begins, deadline = RecordDeleter(kafka), TopicEnds(kafka, [topic]), time.monotonic() + 20
     while begins.begins(10)[place] != 40:
-        deleter.delete_below({place: lag.committed[place]})  # again: it asks Kafka for leaders only briefly
+        deleter.delete_below({place: lag.committed[place]})  # repeated, because it waits only briefly for leaders
         assert time.monotonic() < deadline, "nothing was deleted"
         time.sleep(0.1)
     # Then

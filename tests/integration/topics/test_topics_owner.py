@@ -1,4 +1,4 @@
-"""Whose topics: two clusters with one prefix do not take each other's tasks, and one that lost its ledgers goes on with those that wait."""
+"""Tests topic ownership: a second cluster cannot use the same prefix, and a lost ledger is rebuilt from Kafka."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def refusal_of(cluster: LocalCluster) -> str:
     return str(refused.value)
 
 
-def test_each_running_node_counts_until_it_stops(kafka: str, topic_prefix: str) -> None:
+def test_the_heartbeat_lists_each_node_until_it_stops(kafka: str, topic_prefix: str) -> None:
     topic, failures = owner_topic(topic_prefix), []
     ensure_topics(kafka, [topic, tasks_topic(topic_prefix)])
     assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
@@ -183,7 +183,7 @@ def test_topics_without_an_owner_record_stay_with_the_ledger_that_used_them(
         old.down()
 
 
-def test_a_cluster_that_lost_all_ledgers_runs_what_waits_and_doubles_neither_key_nor_effect(
+def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_keys_or_effects(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     # Given tasks that have run, others that wait, and no ledger any more
