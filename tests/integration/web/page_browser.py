@@ -1,4 +1,4 @@
-"""A headless Chromium, and a cluster of three whose pages it opens."""
+"""Helpers for the web UI tests: a headless Chromium, and a three-node cluster."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ ALONE = NodeView(
     state_hash="",
     kafka="",
 )
-SIGHT_MS = 15_000  # for what a node tells every other second, on a busy machine
+SIGHT_MS = 15_000  # nodes send updates every two seconds, and the machine may be busy
 
 
 @contextmanager
@@ -66,7 +66,7 @@ def chromium() -> Iterator[Browser]:
 
 
 class Shop:
-    """`pages`: by the name of their node."""
+    """A three-node cluster with a shop's handlers. `pages` holds the web UI URLs by node name."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.prefix = f"t{uuid.uuid4().hex[:12]}"
@@ -83,13 +83,13 @@ class Shop:
         self._folder, self._kafka = folder, kafka
 
     def die(self, *files: str) -> list[int]:
-        """A task for each file that fails for good."""
+        """Create one dead task per file, and return their keys."""
         group = self.client.submit_many("import_orders", [(file,) for file in files])
         self.client.wait(group.keys, 30)
         return list(group.keys)
 
     def doubt(self, orders: Sequence[int]) -> list[int]:
-        """Payments that nobody knows anything of, as they would be ten minutes after a crash."""
+        """Create payment tasks that are in doubt, as they would be ten minutes after a crash, and return their keys."""
         producer = TaskProducer(self._kafka, acks="all", name="test")
         try:
             folder = self._folder / f"doubt-{orders[0]}"
@@ -125,13 +125,13 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = 20.0) -> None:
 
 
 def confirm(page: Page, word: str) -> None:
-    """The question that stands before an act."""
+    """Click this button in the confirmation dialog."""
     page.get_by_role("dialog").get_by_role("button", name=word, exact=True).click()
 
 
 @contextmanager
 def guarded_page(tokens: str, proxy_host: str = "") -> Iterator[str]:
-    """Its address; of a node that has heard of no other, with this file of tokens."""
+    """Serve the web UI of a stub node with this tokens file, and yield its URL."""
     (port,) = free_ports(1)
     node: Any = SimpleNamespace(has_started=True, why_not_ready=lambda: "", view=lambda: ALONE)
     settings = NodeSettings(listen="127.0.0.1:1", data_dir=Path("unused"))

@@ -10,7 +10,7 @@ from quorate.executor import Context
 
 
 def never_knows(order: int, context: Context) -> None:
-    """Says neither yes nor no."""
+    """Always answer unknown."""
 
 
 @handler(guarantee="exactly-once", check=never_knows)
@@ -54,6 +54,6 @@ def scan(file: str) -> None:
 
 @handler(lane="cpu-long")
 def invoice(month: str, gate: str) -> None:
-    """Until there is a file `gate`."""
+    """Run until the file `gate` exists."""
     while not Path(gate).exists():
         time.sleep(0.05)

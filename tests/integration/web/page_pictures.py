@@ -1,4 +1,4 @@
-"""The picture of the web page in the README: `make pictures`. A shop of three nodes works for some minutes first."""
+"""Takes the README's screenshot of the web UI (`make pictures`), after a few minutes of load on three nodes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _take(shop: Shop, path: Path) -> None:
 
 
 def _work(shop: Shop) -> None:
-    """As a day does: more, then less."""
+    """Submit a load that rises and falls."""
     rng, began = random.Random(7), time.monotonic()
     while (elapsed_s := time.monotonic() - began) < WORK_S:
         wave = 1.2 + math.sin(elapsed_s / WORK_S * 9)

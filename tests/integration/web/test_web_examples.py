@@ -1,4 +1,4 @@
-"""The web services among the examples: one in its own tests, one with processes that were forked after the client was used."""
+"""Tests the web service examples: FastAPI in memory, Flask in forked workers, and distributed locks."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ WITHIN_S = 30.0
 ROOT = Path(__file__).parents[3]
 
 
-def test_the_fastapi_service_in_its_own_tests(quorate_async_client: AsyncMemoryClient) -> None:
+def test_the_fastapi_example_runs_on_the_in_memory_cluster(quorate_async_client: AsyncMemoryClient) -> None:
     app = importlib.import_module("examples.web.fastapi_orders").app
 
     async def test() -> None:
@@ -49,7 +49,7 @@ def test_the_fastapi_service_in_its_own_tests(quorate_async_client: AsyncMemoryC
 
 @contextmanager
 def gunicorn(folder: Path, api: str) -> Iterator[httpx.Client]:
-    """The Flask service behind a socket in `folder`, with a log of who served what."""
+    """Serve the Flask example on a Unix socket in `folder`, logging the process ID of each request."""
     socket, log = folder / "web", folder / "log"
     words = ["--preload", "--workers=4", f"--bind=unix:{socket}", f"--access-logfile={log}", "--access-logformat=%(p)s"]
     service = subprocess.Popen(
@@ -103,7 +103,7 @@ def test_worker_processes_of_a_service_agree_on_locks_and_outlive_one_of_them(tm
 
 
 def locked(address: str) -> dict[str, int]:
-    """The lock `till`, as soon as it can be had."""
+    """Retry until the lock `till` is acquired, and return the response."""
     deadline = time.monotonic() + WITHIN_S
     while True:
         try:

@@ -1,4 +1,4 @@
-"""The web page in a real browser, on a real cluster: each page, each act, and a node that dies while somebody looks."""
+"""Tests every page and action of the web UI in a real browser, on a real cluster, including node failures."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 PICTURES = os.environ.get("QUORATE_PICTURES")  # a folder, for `make pictures`
 ALL_RULES = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "best-practice"]}
 CONTRAST = {"runOnly": ["color-contrast"]}
-# What each page shows when it is there.
+# Text that shows that each page has loaded.
 SIGHTS = {
     "": "Round-trip times",
     "queues": "Waiting tasks",
@@ -60,7 +60,7 @@ def shop(browser: Browser, tmp_path_factory: pytest.TempPathFactory, kafka: str)
 
 @pytest.fixture
 def page(browser: Browser, shop: Shop) -> Iterator[Page]:
-    """Of node1. A script that fails, or one that a policy has stopped, fails the test."""
+    """Yield a browser page. A script error or a Content Security Policy violation fails the test."""
     context = browser.new_context()
     context.set_default_timeout(SIGHT_MS)
     expect.set_options(timeout=SIGHT_MS)
@@ -78,7 +78,7 @@ def show(page: Page, shop: Shop, name: str, node: str = "node1") -> None:
 
 
 @pytest.mark.parametrize(("scheme", "width", "rules"), [("light", 1280, ALL_RULES), ("dark", 360, CONTRAST)])
-def test_each_page_can_be_read_by_everybody(
+def test_each_page_passes_accessibility_checks_and_fits_the_viewport(
     page: Page, shop: Shop, scheme: str, width: int, rules: dict[str, list[str]]
 ) -> None:
     page.emulate_media(color_scheme=scheme)  # type: ignore[arg-type]
@@ -110,7 +110,7 @@ def test_a_chart_has_axes_and_shows_its_values_to_the_pointer_and_the_keyboard(p
     assert page.evaluate(ticks) == [[0, 1], [0, 1, 2, 3], [0, 50, 100, 150], [0, 200, 400, 600]]
 
 
-def test_what_users_wrote_stays_text(page: Page, shop: Shop) -> None:
+def test_user_supplied_text_is_escaped(page: Page, shop: Shop) -> None:
     show(page, shop, "dead")
     row = page.get_by_role("row").filter(has_text="a.csv")
     row.get_by_text("is no order").first.click()
@@ -120,7 +120,7 @@ def test_what_users_wrote_stays_text(page: Page, shop: Shop) -> None:
     assert page.title() == "Dead letters · Quorate"
 
 
-def test_dead_tasks_are_retried_and_discarded_chosen_or_by_a_search(page: Page, shop: Shop) -> None:
+def test_dead_tasks_are_retried_by_selection_and_discarded_by_filter(page: Page, shop: Shop) -> None:
     show(page, shop, "dead")
     page.get_by_label(f"Select {shop.dead[1]}", exact=True).check()
     page.get_by_role("button", name="Retry selected").click()
@@ -212,7 +212,7 @@ def test_a_retry_shows_its_traceback_and_delayed_tasks_run_now(page: Page, shop:
     assert later.result() == "800/early.jpg"
 
 
-def test_doubts_are_decided_for_one_and_for_all_of_a_handler(page: Page, shop: Shop) -> None:
+def test_tasks_in_doubt_are_resolved_singly_and_by_handler(page: Page, shop: Shop) -> None:
     show(page, shop, "doubts")
     page.get_by_label(f"Select {shop.doubted[0]}", exact=True).check()
     page.get_by_role("button", name="Mark selected as done").click()
@@ -225,7 +225,7 @@ def test_doubts_are_decided_for_one_and_for_all_of_a_handler(page: Page, shop: S
     assert shop.client.result(shop.doubted[2]) == "paid 19"
 
 
-def test_a_schedule_runs_now_pauses_and_goes(page: Page, shop: Shop) -> None:
+def test_a_schedule_can_be_run_paused_and_removed(page: Page, shop: Shop) -> None:
     show(page, shop, "schedules")
     page.get_by_role("button", name="Run now").click()
     confirm(page, "Run now")
@@ -315,22 +315,22 @@ def test_a_guarded_page_asks_for_a_token_once(browser: Browser) -> None:
         page.close()
 
 
-def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
-    """Which handler is slow, what holds a lane, a dead task, a doubt, a node that dies: on the page, then by commands."""
+def test_an_operator_can_troubleshoot_in_the_web_ui_and_the_cli(page: Page, shop: Shop, tmp_path: Path) -> None:
+    """Covers a slow handler, a blocked lane, a dead task, a task in doubt and a node failure."""
     gate = tmp_path / "gate"
     shop.client.submit_many("scan", [(f"{name}.png",) for name in range(8)]).wait(30)
     held = shop.client.submit("invoice", "may", str(gate))
     dead, (doubted,) = shop.die("e.csv", "f.csv"), shop.doubt([40])
-    # What is slow: nearly all runs of others take a few milliseconds
+    # Find the slow handler; the others take a few milliseconds
     show(page, shop, "handlers")
     expect(page.get_by_role("row").filter(has_text="scan")).to_contain_text("500 ms")
-    # What holds the lane of long tasks, and where
+    # Find the task that occupies the long lane, and its node
     show(page, shop, "lanes")
     page.get_by_role("row").filter(has_text="invoice").get_by_role("link", name=str(held.key)).click()
     expect(page.get_by_text("The task has been running on node")).to_be_visible()
     owner = shop.client.status(held.key).node
     assert owner is not None
-    # A dead task runs again, and a doubt is decided
+    # Retry a dead task, and resolve a task in doubt
     show(page, shop, "dead")
     page.get_by_label(f"Select {dead[0]}", exact=True).check()
     page.get_by_role("button", name="Retry selected").click()
@@ -340,7 +340,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     page.get_by_role("button", name="Mark selected as done").click()
     confirm(page, "Mark as done")
     until(lambda: shop.client.status(doubted).state is TaskState.DONE, "it counts as done")
-    # The node that has the long task dies, and another one begins it again
+    # The node with the long task dies, and another node restarts the task
     witness = next(name for name in shop.pages if name != owner)
     show(page, shop, "", witness)
     shop.cluster.kill(owner)
@@ -357,7 +357,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
         assert ended.exit_code == 0, ended.output
         return ended.stdout
 
-    # The same by commands
+    # Do the same on the command line
     assert "scan" in quorate("labels")
     assert f"{held.key}" in quorate("lanes")
     assert "the task has been running on" in quorate("explain", str(held.key))
@@ -371,7 +371,7 @@ def test_a_strangers_first_hour(page: Page, shop: Shop, tmp_path: Path) -> None:
     until(lambda: len(json.loads(quorate("nodes", "--json"))) == 3, "all nodes answer", 40)
 
 
-def test_the_node_of_the_page_dies_while_it_is_open(page: Page, shop: Shop) -> None:
+def test_the_page_reconnects_after_its_node_restarts(page: Page, shop: Shop) -> None:
     show(page, shop, "")
     shop.cluster.kill("node1")
     expect(page.get_by_text("Connection to this node lost at")).to_be_visible()
