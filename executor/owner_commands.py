@@ -17,8 +17,8 @@ from dataclasses import replace
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.lanes.handler_queue import UNLIMITED
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.supervisor import RunnerSupervisor
-from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.stats import ExecutorStatistics, RunningTask, TaskPlace
 from quorate.executor.task import Lane, Status

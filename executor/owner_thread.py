@@ -32,10 +32,10 @@ from quorate.executor.handlers.source import Source
 from quorate.executor.labels.labels import Labels
 from quorate.executor.owner_commands import STOPPED, OwnerCommands
 from quorate.executor.pools.instructions import Instruction, Send, Start
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.messages import WorkerReady, parse_message
 from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.supervisor import RunnerSupervisor
-from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.system.gauges import Gauges
 from quorate.executor.task import Limits, LogForm, Status, Task

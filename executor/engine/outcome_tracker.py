@@ -23,8 +23,8 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
 from quorate.executor.labels.label_rows import HandlerKind
 from quorate.executor.retries import as_shared, is_shared
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.messages import ResultRow
-from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Fault, Outcome, Sample, Status, Task
 

@@ -12,8 +12,8 @@ from typing import assert_never
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.outcome_tracker import Death, OutcomeTracker
 from quorate.executor.pools.instructions import Drain, Kill, Recall, Renice, Resize, Send
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import KillReason
 from quorate.executor.task import Status
 
 UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field

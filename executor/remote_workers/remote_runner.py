@@ -21,9 +21,9 @@ from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers.remote_session import GIVE_UP_S, SILENCE_S, RemoteSession, SessionState
 from quorate.executor.remote_workers.wire import PROTOCOL, as_messages, run_message, timeouts_s
 from quorate.executor.remote_workers.worker_stream import WorkerStream
+from quorate.executor.runners.exit_statuses import KillReason, statuses_after_exit
 from quorate.executor.runners.messages import ResultRow
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import KillReason, statuses_after_exit
 from quorate.executor.task import Form, Status, Task
 
 DISCONNECT_GRACE_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect

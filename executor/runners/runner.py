@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 
 from quorate.executor.handlers.source import Source
 from quorate.executor.runners.channel import Channel
-from quorate.executor.runners.verdicts import KillReason
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.task import Form, Status, Task
 
 

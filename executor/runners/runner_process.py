@@ -19,9 +19,9 @@ from quorate.executor.ipc.frames import Message
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import fork_request
 from quorate.executor.runners.channel import Channel
+from quorate.executor.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
 from quorate.executor.runners.fork_server_client import Forked, ForkServerClient
 from quorate.executor.runners.runner import Runner
-from quorate.executor.runners.verdicts import LEASE_EXPIRED, KillReason, statuses_after_exit
 from quorate.executor.system.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.task import Form, LogForm, Status, Task
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
-from quorate.executor.runners.verdicts import KillReason, statuses_after_exit
+from quorate.executor.runners.exit_statuses import KillReason, statuses_after_exit
 from quorate.executor.task import Status
 
 pytestmark = pytest.mark.unit

@@ -75,5 +75,5 @@ CORES: tuple[str, ...] = (
     "executor/rpc/unacknowledged.py",
     "executor/rpc/worker_session.py",
     "executor/runners/messages.py",
-    "executor/runners/verdicts.py",
+    "executor/runners/exit_statuses.py",
 )

@@ -11,7 +11,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.owner_commands import STOPPED
 from quorate.executor.pools.instructions import Send, Start
-from quorate.executor.runners.verdicts import KillReason
+from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Answer, Form, Lane, Outcome, Status, Task
 
