@@ -1,6 +1,7 @@
-"""Fifty nodes, five with a vote: voters die for good, others get their votes, and all that is promised holds for each of the fifty.
+"""Simulation of fifty nodes, five of them voters. Two voters die permanently and other nodes take over their votes.
 
-`python -m tests.simulation.large --seed 3` plays one again. It ends with 1 and a sentence when something is wrong.
+All invariants must hold on every node. `python -m tests.simulation.large --seed 3` runs one seed; on a failure it
+prints the reason and exits with status 1.
 """
 
 from __future__ import annotations
@@ -15,26 +16,26 @@ from typing import Any
 
 from quorate.cluster.engine.members.votes import Votes
 from quorate.consensus import operations
-from tests.simulation.checkers.calls import Record
+from tests.simulation.checkers.calls import CallRecord
 from tests.simulation.checkers.raft import Violation
 from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import draw_plan
 
-VOTERS, OTHERS = 5, 45
-LEASE_S = 20.0  # else most entries are renewals of fifty sessions, and a seed takes three times as long
-CALM_S = 1.5  # a first leader, and links to all
-DEATHS_S = (CALM_S, CALM_S + 2.0)
-AWAY_S = 0.5  # then a vote moves
-LOOK_S = 0.1
+VOTERS, NON_VOTERS = 5, 45
+LEASE_S = 20.0  # with a shorter lease, most entries are renewals and a run takes three times as long
+STARTUP_S = 1.5  # time to elect a leader and connect all nodes
+DEATHS_S = (STARTUP_S, STARTUP_S + 2.0)
+AWAY_S = 0.5  # a voter that is unreachable for this long is replaced
+POLL_S = 0.1
 END_S = 5.5
 COUNTED_S = 1.0
 LAG_MAX = 50  # entries
 
 
 def build(seed: int, others: int) -> Cluster:
-    """Started. Nothing is wrong in it yet."""
-    random.seed(seed)  # the library draws its election timeouts from the global one
+    """Start a cluster with `others` non-voting nodes and run it until it has a leader."""
+    random.seed(seed)  # pysyncobj draws its election timeouts from the global generator
     plan = replace(draw_plan(seed), nodes=VOTERS, faults=(), interval=False, clients=2, think_s=0.3)
     cluster = Cluster(replace(plan, usual_delay_s=(0.0003, 0.0015), snapshot_entries=300))
     cluster.config = replace(cluster.config, lease_s=LEASE_S)
@@ -44,20 +45,20 @@ def build(seed: int, others: int) -> Cluster:
     for node in cluster.nodes.values():
         node.start()
     cluster.workload.start()
-    cluster.timeline.run_until(CALM_S)
+    cluster.timeline.run_until(STARTUP_S)
     return cluster
 
 
 class VoteMover:
-    """As the leader's node does it (`cluster/node/members/vote_keeper.py`)."""
+    """Replaces unreachable voters, as `cluster/node/members/vote_keeper.py` does on a real leader."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._votes, self._is_changing = cluster, Votes(AWAY_S), False
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         cluster = self._cluster
-        cluster.timeline.after(LOOK_S, self._look)
+        cluster.timeline.after(POLL_S, self._poll)
         leader = cluster.leader()
         if leader is None or self._is_changing:
             return
@@ -71,13 +72,13 @@ class VoteMover:
             operation = operations.change_group(library.members, after)
             cluster.workload.call(leader, "change group", operation, 1.0, then=self._changed)
 
-    def _changed(self, _: Record) -> None:
+    def _changed(self, _: CallRecord) -> None:
         self._is_changing = False
 
 
 def play(seed: int) -> str:
-    """-> what is wrong, "" if nothing is."""
-    cluster = build(seed, OTHERS)
+    """Run one seed. Return a description of the failure, or an empty string."""
+    cluster = build(seed, NON_VOTERS)
     VoteMover(cluster)
     dead = []
     for at_s, is_leader in zip(DEATHS_S, (True, seed % 2 == 0), strict=True):
@@ -98,18 +99,18 @@ def play(seed: int) -> str:
 
 
 def messages_to_each(seed: int, others: int) -> float:
-    """That the leader of a calm cluster sends to each of its followers in a second."""
+    """Return how many messages per second the leader of a healthy cluster sends to each follower."""
     cluster, sent = build(seed, others), 0
-    judged, leader = cluster.network.watch, cluster.leader()
+    original_watch, leader = cluster.network.watch, cluster.leader()
     assert leader is not None
 
     def watch(sender: str, receiver: str, message: dict[str, Any]) -> None:
         nonlocal sent
         sent += sender == leader.name
-        judged(sender, receiver, message)
+        original_watch(sender, receiver, message)
 
     cluster.network.watch = watch
-    cluster.timeline.run_until(CALM_S + COUNTED_S)
+    cluster.timeline.run_until(STARTUP_S + COUNTED_S)
     return sent / COUNTED_S / (VOTERS + others - 1)
 
 
@@ -120,8 +121,8 @@ def main() -> int:
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
     if options.messages:
-        few, many = (messages_to_each(options.seed, others) for others in (0, OTHERS))
-        print(f"{few:.0f} messages a second to each of {VOTERS - 1} followers, {many:.0f} of {VOTERS + OTHERS - 1}")
+        few, many = (messages_to_each(options.seed, others) for others in (0, NON_VOTERS))
+        print(f"{few:.0f} messages a second to each of {VOTERS - 1} followers, {many:.0f} of {VOTERS + NON_VOTERS - 1}")
         return 0
     try:
         why = play(options.seed)
@@ -132,7 +133,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    if os.environ.get("PYTHONHASHSEED") != "0":  # sets of strings iterate by hash: a seed must mean one run
+    if os.environ.get("PYTHONHASHSEED") != "0":  # set order depends on the hash seed, and runs must be repeatable
         os.environ["PYTHONHASHSEED"] = "0"
         os.execv(sys.executable, [sys.executable, "-m", "tests.simulation.large", *sys.argv[1:]])
     sys.exit(main())

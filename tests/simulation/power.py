@@ -1,8 +1,8 @@
-"""All nodes end at once, and come back: what is then missing of that which was committed?
+"""Simulates the simultaneous failure of all nodes, and checks which committed entries are lost.
 
-A calm group works under load, every node is killed or loses its power in the same moment, and a second group begins with what is on the
-disks. `python -m tests.simulation.power --how power-interval --seeds 100` ends with 1 and a sentence if more is missing than
-docs/develop/consensus.md says.
+A healthy group runs under load until every node is killed or loses power. A second group then starts from the same
+disks. `python -m tests.simulation.power --how power-interval --seeds 100` exits with status 1 if more is lost than
+docs/develop/consensus.md allows.
 """
 
 from __future__ import annotations
@@ -26,27 +26,30 @@ from tests.simulation.machines.node import SimNode, State
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import draw_plan
 
-WAYS = {  # how -> (sync mode interval, power is lost)
+MODES = {  # --how -> (uses `--sync interval`, loses power)
     "power-interval": (True, True),
     "kill-interval": (True, False),
     "power-always": (False, True),
 }
-MAY_BE_GONE = {Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED, Opcode.RENEW, Opcode.BARRIER}
+MAY_BE_LOST = {Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED, Opcode.RENEW, Opcode.BARRIER}
 MUTANTS = ("claims-are-lazy", "boot-id-unseen")
-CLAIMS_SHARE = 0.04  # of the last calls
-SLACK_S = 0.1  # beside the interval: a step of the timer, and the flush itself
-OTHER_CHANCE = 1_000_000_000  # for the second group: a life of a node never draws what another has drawn
-ALONE_S = 8.0  # so long two of three look for a leader
+CLAIMS_SHARE = 0.04  # of the calls just before the failure
+SLACK_S = 0.1  # allowed on top of the sync interval, for one timer tick and the flush
+SECOND_SEED_OFFSET = 1_000_000_000  # keeps the second group from repeating the first group's random draws
+ALONE_S = 8.0  # how long two of the three nodes try to elect a leader
 GROUP_S = 20.0
 
 
 class Missing(Exception):
-    """More than may be missing."""
+    """More was lost than the sync mode allows."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Past:
-    """What the first group had when it ended. `committed`: index -> entry with its head; `applied_s`: when the first node applied it."""
+class StateAtFailure:
+    """The first group's state at the failure.
+
+    `committed` maps each index to its raw entry, and `applied_s` to the time at which it was first applied.
+    """
 
     ended_s: float
     interval_s: float
@@ -56,14 +59,14 @@ class Past:
 
 
 def play(how: str, seed: int) -> int:
-    """-> how many committed entries are gone. Raises `Missing` or `Violation`."""
-    interval, power = WAYS[how]
-    chance = Random(f"power {seed}")
+    """Run one seed and return the number of lost committed entries. Raises `Missing` or `Violation`."""
+    interval, power = MODES[how]
+    rng = Random(f"power {seed}")
     plan = replace(
         draw_plan(seed),
         nodes=3,
         clients=6,
-        think_s=chance.choice((0.01, 0.05)),
+        think_s=rng.choice((0.01, 0.05)),
         usual_delay_s=(0.0003, 0.0015),
         snapshot_entries=100_000,
         interval=interval,
@@ -71,68 +74,68 @@ def play(how: str, seed: int) -> int:
         faults=(),
     )
     first = Cluster(plan)
-    past = _work(first, chance)
+    at_failure = _work(first, rng)
     for node in first.nodes.values():
-        past.votes[node.name] = (node.storage.journal.getCurrentTerm(), node.storage.journal.getVotedForNodeId())
+        at_failure.votes[node.name] = (node.storage.journal.getCurrentTerm(), node.storage.journal.getVotedForNodeId())
         node.state = State.DOWN
         node.disk.crash(power=power)
-    second = Cluster(replace(plan, clients=0, seed=seed + OTHER_CHANCE))
+    second = Cluster(replace(plan, clients=0, seed=seed + SECOND_SEED_OFFSET))
     for name, node in second.nodes.items():
         node.disk = first.nodes[name].disk
         node.disk.wait = node.clock.wait
         node.boots += power
-        node.lacks = power and interval
+        node.may_have_lost_entries = power and interval
     *some, last = second.nodes.values()
     for node in some:
-        _start(node, past)
+        _start(node, at_failure)
     second.timeline.run_until(ALONE_S)
     if (second.leader() is None) != (power and interval):
         raise Missing(f"two of three {'elect' if second.leader() else 'do not elect'} a leader")
-    _start(last, past)
+    _start(last, at_failure)
     second.timeline.run_until(second.timeline.now_s + GROUP_S)
     second.heal()
-    return _compare(how, past, second)
+    return _compare(how, at_failure, second)
 
 
-def _work(cluster: Cluster, chance: Random) -> Past:
-    """All sorts of commands, then for a moment nearly marks alone: what is flushed at once flushes all before it."""
+def _work(cluster: Cluster, rng: Random) -> StateAtFailure:
+    """Run a mixed workload, then mostly marks, since any command that syncs immediately also syncs earlier ones."""
     applied_s: dict[int, float] = {}
-    judged = cluster.judges.applied
+    original = cluster.checkers.applied
 
     def applied(node: SimNode, entry: bytes, term: int, found: Applied) -> None:
         applied_s.setdefault(node.replica.raft.library.last_applied + 1, node.clock.now_s())
-        judged(node, entry, term, found)
+        original(node, entry, term, found)
 
-    cluster.judges.applied = applied  # type: ignore[method-assign,assignment]
+    cluster.checkers.applied = applied  # type: ignore[method-assign,assignment]
     for node in cluster.nodes.values():
         node.start()
     cluster.workload.start()
-    cluster.timeline.run_until(chance.uniform(3.0, 6.0))
+    cluster.timeline.run_until(rng.uniform(3.0, 6.0))
     cluster.workload.stop()
     timeline = cluster.timeline
-    for _ in range(chance.randint(0, 80)):
-        node = chance.choice(list(cluster.nodes.values()))
+    for _ in range(rng.randint(0, 80)):
+        node = rng.choice(list(cluster.nodes.values()))
         keys = node.ledger.blocks.next_key
         if node.up and keys > 1:
-            key = chance.randrange(1, keys)
-            if chance.random() < CLAIMS_SHARE:
+            key = rng.randrange(1, keys)
+            if rng.random() < CLAIMS_SHARE:
                 cluster.workload.call(node, "claim", operations.claim([(key, 0)]), 2.0)
             else:
                 cluster.workload.call(node, "execute", operations.execute([key]), 2.0)
-        timeline.run_until(timeline.now_s + chance.uniform(0.001, 0.012))
+        timeline.run_until(timeline.now_s + rng.uniform(0.001, 0.012))
     ahead = max(cluster.nodes.values(), key=lambda node: node.replica.raft.library.commit_index)
     committed = _entries(ahead, ahead.replica.raft.library.commit_index)
-    return Past(
+    return StateAtFailure(
         ended_s=timeline.now_s, interval_s=cluster.config.sync_interval_s, committed=committed, applied_s=applied_s
     )
 
 
-def _start(node: SimNode, past: Past) -> None:
+def _start(node: SimNode, at_failure: StateAtFailure) -> None:
     node.start()
     journal = node.storage.journal
     found = journal.getCurrentTerm(), journal.getVotedForNodeId()
-    if found != past.votes[node.name]:
-        raise Missing(f"{node.name} voted {past.votes[node.name]} and remembers {found}")
+    if found != at_failure.votes[node.name]:
+        raise Missing(f"{node.name} voted {at_failure.votes[node.name]} and remembers {found}")
 
 
 def _entries(node: SimNode, until: int) -> dict[int, bytes]:
@@ -140,57 +143,57 @@ def _entries(node: SimNode, until: int) -> dict[int, bytes]:
     return {index: command for command, index, _ in journal[:] if index <= until}
 
 
-def _compare(how: str, past: Past, second: Cluster) -> int:
+def _compare(how: str, at_failure: StateAtFailure, second: Cluster) -> int:
     leader = second.leader()
     assert leader is not None
     kept = _entries(leader, leader.replica.raft.library.commit_index)
-    gone = [index for index, entry in sorted(past.committed.items()) if kept.get(index) != entry]
-    if not gone:
+    lost = [index for index, entry in sorted(at_failure.committed.items()) if kept.get(index) != entry]
+    if not lost:
         return 0
     if how != "power-interval":
-        raise Missing(f"{len(gone)} committed entries are gone, the first is {gone[0]}")
-    if gone != [index for index in sorted(past.committed) if index >= gone[0]]:
-        raise Missing(f"entries are gone out of the middle: {gone[:20]}")
-    for index in gone:
-        sorts = {command[0] for command in decode_entry(past.committed[index][2:]).commands}
-        if not sorts <= MAY_BE_GONE:
-            raise Missing(f"entry {index} is gone, and it has commands {sorts - MAY_BE_GONE}")
-        ago_s = past.ended_s - past.applied_s.get(index, past.ended_s)
-        if ago_s > past.interval_s + SLACK_S:
+        raise Missing(f"{len(lost)} committed entries are gone, the first is {lost[0]}")
+    if lost != [index for index in sorted(at_failure.committed) if index >= lost[0]]:
+        raise Missing(f"entries are gone out of the middle: {lost[:20]}")
+    for index in lost:
+        opcodes = {command[0] for command in decode_entry(at_failure.committed[index][2:]).commands}
+        if not opcodes <= MAY_BE_LOST:
+            raise Missing(f"entry {index} is gone, and it has commands {opcodes - MAY_BE_LOST}")
+        ago_s = at_failure.ended_s - at_failure.applied_s.get(index, at_failure.ended_s)
+        if ago_s > at_failure.interval_s + SLACK_S:
             raise Missing(f"entry {index} is gone, and it was committed {ago_s:.3f} s before the end")
-    return len(gone)
+    return len(lost)
 
 
-def _break(mutant: str) -> None:
-    """A rule is switched off, for the rest of this process."""
+def _apply_mutant(mutant: str) -> None:
+    """Apply a mutant for the rest of this process."""
     if mutant == "claims-are-lazy":
         group_commit.LAZY = group_commit.LAZY | {Opcode.CLAIM}
     else:
-        node_module.open_storage = partial(_open_blindly, node_module.__dict__["open_storage"])  # type: ignore[attr-defined]
+        node_module.open_storage = partial(_open_ignoring_boot_id, node_module.__dict__["open_storage"])  # type: ignore[attr-defined]
 
 
-def _open_blindly(opened: Callable[..., Storage], *arguments: Any, boot_id: str, **options: Any) -> Storage:
+def _open_ignoring_boot_id(opened: Callable[..., Storage], *arguments: Any, boot_id: str, **options: Any) -> Storage:
     return opened(*arguments, boot_id="always the same", **options)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.power", description=__doc__)
-    parser.add_argument("--how", choices=sorted(WAYS), default="power-interval")
+    parser.add_argument("--how", choices=sorted(MODES), default="power-interval")
     parser.add_argument("--seed", type=int, help="one seed")
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--mutant", choices=MUTANTS)
     arguments = parser.parse_args()
     if arguments.mutant:
-        _break(arguments.mutant)
+        _apply_mutant(arguments.mutant)
     seeds = [arguments.seed] if arguments.seed is not None else range(arguments.seeds)
-    gone = 0
+    lost = 0
     for seed in seeds:
         try:
-            gone += play(arguments.how, seed)
+            lost += play(arguments.how, seed)
         except Exception as error:
             print(f"{arguments.how}, seed {seed}: {type(error).__name__}: {error}")
             return 1
-    print(f"{arguments.how}: {len(seeds)} seeds, {gone} committed entries gone")
+    print(f"{arguments.how}: {len(seeds)} seeds, {lost} committed entries gone")
     return 0
 
 

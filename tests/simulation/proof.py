@@ -1,6 +1,6 @@
-"""The proof of the simulator: every mutant must be found, and by a seed that is clean without it.
+"""Mutation test of the simulation: each mutant must be detected by a seed that passes without it.
 
-`python -m tests.simulation.proof --seeds 500` prints one row a mutant; `--names A1 B2` takes some only.
+`python -m tests.simulation.proof --seeds 500` prints one row per mutant. `--names A1 B2` selects mutants.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ def main() -> int:
 
 
 def hunt(name: str, seeds: range, jobs: int) -> tuple[int, Result | None]:
-    """How many seeds it took, and the run that shows the mutant but for it would be clean."""
+    """Return the number of seeds tried, and the first run that fails only with the mutant, if any."""
     tried = 0
-    for result in run_many(seeds, mutant=name, jobs=jobs, apart=True):
+    for result in run_many(seeds, mutant=name, jobs=jobs, isolated=True):
         tried += 1
-        if not result.clean and next(run_many([result.seed], mutant=None, jobs=1, apart=True)).clean:
+        if not result.clean and next(run_many([result.seed], mutant=None, jobs=1, isolated=True)).clean:
             return tried, result
     return tried, None
 

@@ -1,11 +1,11 @@
-"""The unmodified library under the same network and the same faults: it must fail, or the simulator proves nothing.
+"""Runs unmodified pysyncobj under the simulation's faults. It must fail, which shows that the faults are effective.
 
-Here `pysyncobj.SyncObj` runs as it comes, with its own journal and dump in real files of a temporary directory; only its transport, its
-clock and its poller are ours. A kill leaves its files as they were written (no power is ever cut: it never syncs, that would be too easy).
-Calls are single replicated notes. Judged at the end: every note that was answered SUCCESS is in every replica, the replicas are
-equal and answer, and every call has ended.
+Only its transport, clock and poller are replaced; its journal and snapshot are real files. Nodes are killed but never
+lose power, which would be too easy, since pysyncobj never syncs. Each call appends a number to a replicated list. At
+the end, every successful call must be in every replica, the replicas must be equal, and every call must have ended.
 
-Run as `python -m tests.simulation.stock --seeds 100`: in a process of its own, because the repaired node replaces globals of the library.
+Run `python -m tests.simulation.stock --seeds 100`. It needs its own process, because Quorate patches pysyncobj's
+globals.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from tests.simulation.runs.faults import LEADER, RUN_S, Fault, Kind, draw_plan
 
 TICK_S = 0.02
 STEP_S = 40e-6
-HEALED_S = 90.0  # ten times what the repaired node is given
+HEALED_S = 90.0  # ten times what Quorate's nodes are allowed
 CALL_ENDS_S = 60.0
 KINDS = {
     Kind.LOSS,
@@ -58,7 +58,7 @@ KINDS = {
 
 
 class StockTransport(Transport):
-    """Between the library and the simulated links."""
+    """Connects pysyncobj to the simulated network."""
 
     def __init__(self, sync_object: SyncObj, links: SimLinks, others: list[Node]) -> None:
         super().__init__(sync_object, None, others)
@@ -116,7 +116,7 @@ class StockNode:
         return self.up and not self.paused
 
     def arrived(self) -> None:
-        """It ticks soon enough."""
+        """Do nothing: the next tick reads the inbox."""
 
     def start(self) -> None:
         if self.up:
@@ -133,7 +133,7 @@ class StockNode:
     def kill(self) -> None:
         if self.up:
             self.up = self.paused = False
-            self.run.network.detach(self.name, at_once=True)
+            self.run.network.detach(self.name, immediately=True)
 
     def _tick(self, life: int) -> None:
         if not self.up or life != self.life:
@@ -153,7 +153,7 @@ class StockNode:
 
 class _NoPoller:
     def poll(self, timeout: float) -> None:
-        """Nothing: the transport delivers."""
+        """Do nothing: `StockTransport.deliver` delivers the messages."""
 
 
 class StockRun:
@@ -192,14 +192,14 @@ class StockRun:
             self._think()
         self.timeline.run_until(RUN_S)
         self.stopped = True
-        self.network.calm()
+        self.network.clear_faults()
         for node in self.nodes.values():
             node.paused = False
             node.start()
         self.timeline.run_until(RUN_S + HEALED_S)
-        return self._judge()
+        return self._check()
 
-    def _judge(self) -> list[str]:
+    def _check(self) -> list[str]:
         found = []
         for node in self.nodes.values():
             lost = self.answered - set(node.raft.notes)
@@ -261,15 +261,15 @@ class StockRun:
                 for path in self.network.paths.values():
                     path.loss = 0.2 * fault.amount if fault.kind is Kind.LOSS else 0.0
                     path.delay_s = (0.001, 0.4 * fault.amount) if fault.kind is Kind.DELAY else path.delay_s
-                end = lambda: [path.calm() for path in self.network.paths.values()] and None  # noqa: E731
+                end = lambda: [path.clear_faults() for path in self.network.paths.values()] and None  # noqa: E731
             case _:
-                ways = self._ways(fault, node.name, others)
-                for way in ways:
-                    self.network.cut(*way, holds=fault.choice)
-                end = lambda: [self.network.mend(*way) for way in ways] and None  # noqa: E731
+                directions = self._directions(fault, node.name, others)
+                for direction in directions:
+                    self.network.cut(*direction, holds=fault.choice)
+                end = lambda: [self.network.reconnect(*direction) for direction in directions] and None  # noqa: E731
         self.timeline.after(fault.lasts_s, end)
 
-    def _ways(self, fault: Fault, name: str, others: list[str]) -> list[tuple[str, str]]:
+    def _directions(self, fault: Fault, name: str, others: list[str]) -> list[tuple[str, str]]:
         other = others[fault.other % len(others)]
         match fault.kind:
             case Kind.CUT:
@@ -277,8 +277,8 @@ class StockRun:
             case Kind.ONE_WAY_CUT:
                 return [(name, other)]
             case Kind.CHAIN:
-                places = list(enumerate(self.names))
-                return [(a, b) for i, a in places for j, b in places if abs(i - j) > 1]
+                positions = list(enumerate(self.names))
+                return [(a, b) for i, a in positions for j, b in positions if abs(i - j) > 1]
         half = {name} if fault.kind is Kind.ISOLATE else set(self.names[: 1 + fault.other % len(others)])
         return [(a, b) for a in self.names for b in self.names if (a in half) != (b in half)]
 

@@ -1,4 +1,4 @@
-"""Each story of `directed.py` is clean with the repairs, and breaks as soon as its own repair is switched off."""
+"""Each scenario in `directed.py` passes, and fails with the mutant that disables its fix."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 pytestmark = pytest.mark.simulation
 
 ROOT = Path(__file__).parents[2]
-BREAKS = {  # story -> what its mutant breaks
+BREAKS = {  # scenario -> the invariant that its mutant violates
     "A1": "I3",
     "A2": "I5",
     "A3": "I5",
@@ -35,20 +35,20 @@ BREAKS = {  # story -> what its mutant breaks
 
 
 def play(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """In a process of its own: strings must hash alike, and a mutant stays in the process that it ran in."""
+    """Run the simulation in a subprocess, which fixes the hash seed and contains the mutant."""
     command = [sys.executable, "-m", "tests.simulation", *arguments]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("story", BREAKS)
-def test_the_repaired_node_gets_through_the_story(story: str) -> None:
-    run = play("--case", story)
+@pytest.mark.parametrize("scenario", BREAKS)
+def test_the_scenario_passes(scenario: str) -> None:
+    run = play("--case", scenario)
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-@pytest.mark.parametrize(("story", "invariant"), BREAKS.items())
-def test_without_its_repair_the_story_ends_badly(story: str, invariant: str) -> None:
-    run = play("--case", story, "--mutant", story)
+@pytest.mark.parametrize(("scenario", "invariant"), BREAKS.items())
+def test_the_scenario_fails_with_its_mutant(scenario: str, invariant: str) -> None:
+    run = play("--case", scenario, "--mutant", scenario)
     assert run.returncode == 1, run.stderr
     broken = re.search(r"(\S+) is broken", run.stdout)
     assert broken is not None, run.stdout + run.stderr

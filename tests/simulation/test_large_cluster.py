@@ -1,4 +1,4 @@
-"""Fifty nodes, five with a vote. A failure prints its seed: `python -m tests.simulation.large --seed N` plays it again."""
+"""Tests of a simulated cluster of fifty nodes. Repeat a failure with `python -m tests.simulation.large --seed N`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def play(*arguments: str) -> str:
-    """In a process of its own, as strings must hash alike for a seed to mean one run."""
+    """Run the simulation in a subprocess, which fixes the hash seed so that the run is repeatable."""
     command = [sys.executable, "-m", "tests.simulation.large", *arguments]
     run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stdout + run.stderr
@@ -23,7 +23,7 @@ def play(*arguments: str) -> str:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_voters_die_for_good_others_get_their_votes_and_all_follow(seed: int) -> None:
+def test_dead_voters_are_replaced_and_all_nodes_keep_up(seed: int) -> None:
     assert "clean" in play("--seed", str(seed))
 
 

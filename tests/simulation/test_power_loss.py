@@ -1,6 +1,6 @@
-"""All nodes are killed, or lose power, at once: what is missing afterwards is what docs/develop/consensus.md says, and no more.
+"""When all nodes fail simultaneously, no more is lost than docs/develop/consensus.md allows.
 
-A failure prints its seed: `python -m tests.simulation.power --how HOW --seed N` plays it again.
+Repeat a failure with `python -m tests.simulation.power --how HOW --seed N`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SEEDS = 6
 
 
 def play(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """In a process of its own, as strings must hash alike for a seed to mean one run."""
+    """Run the simulation in a subprocess, which fixes the hash seed so that the run is repeatable."""
     command = [sys.executable, "-m", "tests.simulation.power", *arguments]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
@@ -34,20 +34,20 @@ def gone(how: str) -> int:
     return int(found[1])
 
 
-def test_with_sync_interval_a_power_cut_of_all_takes_marks_of_the_last_interval_and_nothing_else() -> None:
+def test_with_sync_interval_a_total_power_cut_loses_only_recent_marks() -> None:
     assert gone("power-interval") > 0, "nothing was lost, so nothing was tested"
 
 
-def test_with_sync_interval_the_death_of_all_processes_takes_nothing() -> None:
+def test_with_sync_interval_killing_all_nodes_loses_nothing() -> None:
     assert gone("kill-interval") == 0
 
 
-def test_with_sync_always_a_power_cut_of_all_takes_nothing() -> None:
+def test_with_sync_always_a_total_power_cut_loses_nothing() -> None:
     assert gone("power-always") == 0
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)
-def test_a_rule_that_is_switched_off_is_found(mutant: str) -> None:
+def test_a_mutant_is_detected(mutant: str) -> None:
     run = play("--seeds", "60", "--mutant", mutant)
     assert run.returncode == 1, run.stdout + run.stderr
     assert "Missing" in run.stdout

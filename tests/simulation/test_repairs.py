@@ -1,4 +1,4 @@
-"""What stock does and the repaired node never does, shown on a cluster that elects, restarts, changes its group and sends snapshots."""
+"""Simulated tests of fixes to pysyncobj that no invariant covers, such as message rates and bounded steps."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import pysyncobj.syncobj
 import pytest
 
 from quorate.consensus.operations import barrier
-from tests.simulation.checkers.calls import Heard
-from tests.simulation.directed import Story, behind_the_log, fill_the_log, plan_of
+from tests.simulation.checkers.calls import CallOutcome
+from tests.simulation.directed import Scenario, behind_the_log, fill_the_log, plan_of
 from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Fault, Kind, draw_plan
@@ -40,58 +40,58 @@ def test_nothing_is_pickled_and_nothing_forks(monkeypatch: pytest.MonkeyPatch) -
         assert result.clean, f"seed {seed}: {result.why}"
 
 
-def test_no_stranger_can_ask_the_library_for_its_utilities() -> None:
+def test_pysyncobj_utility_commands_are_disabled() -> None:
     cluster = Cluster(plan_of("A1"))
-    Story(cluster)
+    Scenario(cluster)
     for node in cluster.nodes.values():
         assert node.replica.raft.library.node._SyncObj__transport._onUtilityMessageCallbacks == {}
 
 
 def test_a_follower_that_waits_for_a_snapshot_is_not_flooded() -> None:
-    """E3: stock spins, 22,692 messages a second, while a snapshot cannot be read."""
+    """E3: unmodified pysyncobj sends 22,692 messages per second while it cannot read a snapshot."""
     # Given a node that needs a snapshot, and a leader that has none to give
     cluster = Cluster(plan_of("A6"))
-    story = Story(cluster)
-    leader, behind = behind_the_log(story)
+    scenario = Scenario(cluster)
+    leader, behind = behind_the_log(scenario)
     leader.replica.raft.snapshots.newest_file = lambda: None  # type: ignore[method-assign]
     # When they reach one another for ten seconds
-    story.mend(behind, story.others(behind))
+    scenario.reconnect(behind, scenario.others(behind))
     sent_before = cluster.network.messages
-    story.pass_s(10.0)
-    # Then a heartbeat goes each way now and then, and not more
+    scenario.advance(10.0)
+    # Then they exchange only heartbeats
     assert (cluster.network.messages - sent_before) / 10 < 200
 
 
 def test_a_long_backlog_is_applied_in_bounded_steps() -> None:
-    """D5: stock applies all of it in one tick, and no heartbeat leaves meanwhile."""
+    """D5: unmodified pysyncobj applies the whole backlog in one tick, and sends no heartbeats meanwhile."""
     # Given a log of 1,500 entries without a snapshot
     cluster = Cluster(plan_of("A7"))
-    story = Story(cluster)
-    leader = story.leader()
+    scenario = Scenario(cluster)
+    leader = scenario.leader()
     for _ in range(30):
         fill_the_log(leader, 50)
-        story.pass_s(0.1)
-    # When a node starts again and hears that all of it is committed
-    restarted = story.others(leader)[0]
+        scenario.advance(0.1)
+    # When a node restarts and learns that all of it is committed
+    restarted = scenario.others(leader)[0]
     restarted.crash(power=False)
-    applied, stepped = [1], cluster.judges.stepped
+    applied, stepped = [1], cluster.checkers.stepped
 
     def watch(node: SimNode) -> None:
         stepped(node)
         if node is restarted:
             applied.append(node.replica.raft.library.last_applied)
 
-    cluster.judges.stepped = watch  # type: ignore[method-assign]
+    cluster.checkers.stepped = watch  # type: ignore[method-assign]
     restarted.start()
-    story.until(lambda: applied[-1] > 1500, within_s=5.0)
-    # Then no step took more than its share
+    scenario.until(lambda: applied[-1] > 1500, within_s=5.0)
+    # Then no step applies more than the limit
     assert max(later - earlier for earlier, later in pairwise(applied)) <= STEP_ENTRIES_MAX
 
 
-def test_marks_of_several_nodes_travel_together_and_a_lone_one_at_once() -> None:
+def test_concurrent_entries_are_batched_and_a_single_one_is_sent_immediately() -> None:
     # Given three nodes, and what their leader sends
     cluster = Cluster(plan_of("A1"))
-    story = Story(cluster)
+    scenario = Scenario(cluster)
     sent: list[int] = []
     watch = cluster.network.watch
 
@@ -101,21 +101,21 @@ def test_marks_of_several_nodes_travel_together_and_a_lone_one_at_once() -> None
             sent.append(len(message["entries"]))
 
     cluster.network.watch = count  # type: ignore[method-assign]
-    # When each has something every millisecond for which nobody waits as for a claim
+    # When each makes a non-urgent call every millisecond
     asked = [
         cluster.workload.call(node, "barrier", barrier(), 5.0)
         for _ in range(200)
         for node in cluster.nodes.values()
-        if story.pass_s(0.0003) is None
+        if scenario.advance(0.0003) is None
     ]
-    story.committed(asked)
-    # Then an entry does not travel alone
+    scenario.committed(asked)
+    # Then entries are batched
     assert sum(sent) / len(sent) > 2
-    # And when there is only one it does not wait for others
-    story.pass_s(0.1)
+    # And a single entry is sent without waiting for others
+    scenario.advance(0.1)
     began_s = cluster.timeline.now_s
-    lone = cluster.workload.call(story.others(story.leader())[0], "barrier", barrier(), 5.0)
-    story.until(lambda: lone.heard is Heard.COMMITTED, within_s=1.0, step_s=0.0005)
+    lone = cluster.workload.call(scenario.others(scenario.leader())[0], "barrier", barrier(), 5.0)
+    scenario.until(lambda: lone.outcome is CallOutcome.COMMITTED, within_s=1.0, step_s=0.0005)
     assert cluster.timeline.now_s - began_s < 0.008
 
 
@@ -132,15 +132,15 @@ def test_a_snapshot_that_a_plan_asks_for_is_taken() -> None:
     assert taken == {name: name == cluster.founders[0] for name in cluster.nodes}
 
 
-def test_a_node_that_was_told_of_one_follower_only_finds_the_leader() -> None:
+def test_a_joining_node_that_knows_only_a_follower_finds_the_leader() -> None:
     cluster = Cluster(plan_of("A7"))
-    story = Story(cluster)
-    leader = story.leader()
-    story.committed(story.notes(leader, 3))
-    told_of = story.others(leader)[0]
+    scenario = Scenario(cluster)
+    leader = scenario.leader()
+    scenario.committed(scenario.notes(leader, 3))
+    contact = scenario.others(leader)[0]
     # When
-    joiner = cluster.nodes["n9:7000"] = SimNode(cluster, "n9:7000", (told_of.name,), joining=True)
+    joiner = cluster.nodes["n9:7000"] = SimNode(cluster, "n9:7000", (contact.name,), joining=True)
     joiner.start()
     # Then it has the ledger, though nobody made it a member
-    story.until(lambda: joiner.replica.raft.library.last_applied >= 4, within_s=5.0)
+    scenario.until(lambda: joiner.replica.raft.library.last_applied >= 4, within_s=5.0)
     assert joiner.name not in cluster.group()

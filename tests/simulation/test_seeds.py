@@ -1,7 +1,7 @@
-"""Sixty runs of a minute each, half of them new with each commit; and the same seed is the same run.
+"""Runs the simulation with fixed seeds and with seeds derived from the commit, and checks that it is deterministic.
 
-Each runs in a process of its own kind (`python -m tests.simulation`), because a seed means one run only where strings hash alike. A failure
-prints its seed: `make simulate SEED=n` plays it again, with `ARGS=--trace` step by step, with `ARGS=--shrink` with fewer faults.
+Each run uses a subprocess with a fixed hash seed. Repeat a failure with `make simulate SEED=n`. Add `ARGS=--trace` to
+see every step, or `ARGS=--shrink` to minimize the faults.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def commit() -> str:
-    """Names this state of the project; without git, the day."""
+    """Return the current commit ID, or today's date outside a Git repository."""
     git = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=False)
     return git.stdout.strip() if git.returncode == 0 else datetime.now(UTC).date().isoformat()
 
 
-def test_no_seed_breaks_a_promise() -> None:
+def test_no_seed_violates_an_invariant() -> None:
     run = simulate("--seeds", str(FIXED_SEEDS), "--fresh", str(FRESH_SEEDS), "--of", commit(), "--jobs", "2")
     assert run.returncode == 0, run.stdout + run.stderr
     assert f"{FIXED_SEEDS + FRESH_SEEDS} seeds" in run.stdout
@@ -45,7 +45,7 @@ def test_the_same_seed_is_the_same_run_in_another_process() -> None:
     assert first[1] == second[1]
 
 
-def test_a_repair_that_is_switched_off_is_found() -> None:
+def test_a_mutant_is_detected() -> None:
     run = simulate("--mutant", "C2b", "--seeds", "20", "--jobs", "1", "--first")
     assert run.returncode == 1
     assert re.search(r"I[68] is broken", run.stdout)

@@ -1,6 +1,7 @@
-"""Judges of the calls: what a caller heard against what is true in the end.
+"""Checkers that compare the outcome reported to each simulated caller with the committed history.
 
-A call is committed, refused or unknown; "lost" is a call whose process died with it, which says as little as unknown.
+A call is committed, refused or unknown. It is lost if its process died first, which is as inconclusive as unknown. I6,
+I8 and so on are the invariants in docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ if TYPE_CHECKING:
     from tests.simulation.checkers.ledger import NotedOnce
     from tests.simulation.machines.node import SimNode
 
-LATE_S = 0.1  # a tick and its work
+LATE_S = 0.1  # tolerance for one timer tick and its work
 
 
-class Heard(enum.Enum):
+class CallOutcome(enum.Enum):
     OPEN = "open"
     COMMITTED = "committed"
     REFUSED = "refused"
@@ -27,8 +28,8 @@ class Heard(enum.Enum):
 
 
 @dataclass(slots=True, kw_only=True)
-class Record:
-    """One call of one client. `number` is its number in the tally, 0 for other calls."""
+class CallRecord:
+    """One call by one client. `number` identifies a call to the `Tally` table, and is 0 for other calls."""
 
     id: int
     what: str
@@ -37,9 +38,9 @@ class Record:
     started_s: float
     deadline: float  # on the node's own clock
     number: int = 0
-    noted_before: int = 0  # how many notes, and executed keys, anybody had applied when the call began
+    noted_before: int = 0  # tally entries and executed keys that any node had applied when the call started
     executed_before: int = 0
-    heard: Heard = Heard.OPEN
+    outcome: CallOutcome = CallOutcome.OPEN
     answer: Any = None
     why: str = ""
     ended_s: float = 0.0
@@ -52,17 +53,17 @@ class EachCallEndsOnce:
     name = "I8"
 
     def __init__(self) -> None:
-        self._open: dict[str, dict[int, Record]] = {}
+        self._open: dict[str, dict[int, CallRecord]] = {}
 
-    def began(self, record: Record) -> None:
+    def began(self, record: CallRecord) -> None:
         self._open.setdefault(record.node, {})[record.id] = record
 
-    def ended(self, record: Record) -> None:
+    def ended(self, record: CallRecord) -> None:
         if self._open[record.node].pop(record.id, None) is None:
             raise Violation(self.name, f"call {record.id} ({record.what}) ends a second time")
 
     def stepped(self, node: SimNode) -> None:
-        """Called after a step: whatever was due before the step began must have ended in it."""
+        """Check that every call whose deadline passed before this step has ended."""
         waiting = self._open.get(node.name)
         if waiting:
             now = node.clock.boot_s + node.cluster.timeline.now_s - LATE_S
@@ -73,40 +74,40 @@ class EachCallEndsOnce:
                         f"call {record.id} ({record.what}) of {node.name}, begun at {record.started_s:.3f} s, is still open",
                     )
 
-    def crashed(self, name: str) -> list[Record]:
-        """They died with their process."""
+    def crashed(self, name: str) -> list[CallRecord]:
+        """Remove and return the calls that were open when the node crashed."""
         return list(self._open.pop(name, {}).values())
 
-    def still_open(self) -> list[Record]:
+    def still_open(self) -> list[CallRecord]:
         return [record for waiting in self._open.values() for record in waiting.values()]
 
 
 class AnswersAreTrue:
-    """I6: what was answered stands, with that answer, in the history. I7: what was refused never does."""
+    """I6: a committed call is in the history with the reported answer. I7: a refused call is never in it."""
 
     name = "I6"
 
     def __init__(self, noted: NotedOnce) -> None:
         self._noted = noted
-        self.records: list[Record] = []
+        self.records: list[CallRecord] = []
 
-    def ended(self, record: Record) -> None:
+    def ended(self, record: CallRecord) -> None:
         if record.number:
             self.records.append(record)
-            self._judge(record)
+            self._check(record)
 
     def healed(self) -> None:
         for record in self.records:
-            self._judge(record)
+            self._check(record)
 
-    def _judge(self, record: Record) -> None:
-        place = self._noted.places.get(record.number)
-        if record.heard is Heard.COMMITTED and place != record.answer:
+    def _check(self, record: CallRecord) -> None:
+        position = self._noted.positions.get(record.number)
+        if record.outcome is CallOutcome.COMMITTED and position != record.answer:
             raise Violation(
                 self.name,
-                f"call {record.number} at {record.node} was told place {record.answer}, the history says {place}",
+                f"call {record.number} at {record.node} was told place {record.answer}, the history says {position}",
             )
-        if record.heard is Heard.REFUSED and place is not None:
+        if record.outcome is CallOutcome.REFUSED and position is not None:
             raise Violation("I7", f"call {record.number} at {record.node} was refused ({record.why}) and took effect")
 
 
@@ -115,8 +116,8 @@ class ReadsSeeTheCommitted:
 
     name = "I13"
 
-    def ended(self, record: Record, noted: int, executed: int) -> None:
-        if record.what != "barrier" or record.heard is not Heard.COMMITTED:
+    def ended(self, record: CallRecord, noted: int, executed: int) -> None:
+        if record.what != "barrier" or record.outcome is not CallOutcome.COMMITTED:
             return
         if noted < record.noted_before or executed < record.executed_before:
             raise Violation(
@@ -127,7 +128,7 @@ class ReadsSeeTheCommitted:
 
 
 class BlocksOnce:
-    """I9 as callers hear it: no two blocks overlap, and keys rise within a session."""
+    """I9, as seen by callers: no two key blocks overlap."""
 
     name = "I9"
 
@@ -135,8 +136,8 @@ class BlocksOnce:
         self._taken: dict[int, int] = {}  # first key -> end
         self._last: dict[int, int] = {}  # session -> end of its last block
 
-    def ended(self, record: Record, session: int | None) -> None:
-        if record.what != "reserve" or record.heard is not Heard.COMMITTED:
+    def ended(self, record: CallRecord, session: int | None) -> None:
+        if record.what != "reserve" or record.outcome is not CallOutcome.COMMITTED:
             return
         block: range = record.answer
         if block.start in self._taken:

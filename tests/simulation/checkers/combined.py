@@ -1,7 +1,7 @@
-"""All judges together: who hears of what.
+"""Routes the events of a simulation to the checkers.
 
-A judge is a small class with the name of its invariant in docs/develop/consensus.md. It raises `Violation` at the very step that breaks a
-promise, so that the end of the trace is the place to look.
+A checker is a small class that verifies one invariant of docs/develop/consensus.md. It raises `Violation` in the step
+that breaks the invariant, so the cause is at the end of the trace.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ from quorate.consensus.ledger.commands import decode_entry
 from tests.simulation.checkers.calls import (
     AnswersAreTrue,
     BlocksOnce,
+    CallOutcome,
+    CallRecord,
     EachCallEndsOnce,
-    Heard,
     ReadsSeeTheCommitted,
-    Record,
 )
-from tests.simulation.checkers.ledger import ClaimsTwin, ExecutedStays, KeysOnce, NotedOnce, SessionsTwin
+from tests.simulation.checkers.ledger import ClaimsModel, ExecutedStays, KeysOnce, NotedOnce, SessionsModel
 from tests.simulation.checkers.raft import (
     CommittedStays,
     Counters,
-    OldLeadersLetGo,
-    OneChangeOfTheGroup,
+    Observed,
+    OldLeadersStepDown,
     OneHistory,
-    OneLeaderATerm,
-    Shown,
+    OneLeaderPerTerm,
+    OneMembershipChange,
+    SyncBeforeSend,
     Violation,
-    WordsAfterDisk,
-    look,
+    observe,
 )
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class EqualStates:
         self.end = 0
 
     def applied(self, node: SimNode, index: int) -> bool:
-        """True when no node applied this entry before."""
+        """Compare the node's state hash with the others'. Return True if it is the first to apply this entry."""
         state = node.ledger.hash
         known = self.hashes.get(index)
         if known is None:
@@ -63,20 +63,22 @@ class EqualStates:
         return False
 
 
-class Judges:
+class Checkers:
+    """All checkers of one run. The nodes, the network and the workload report their events here."""
+
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self.shown: dict[str, Shown] = {}
-        self.leaders, self.history = OneLeaderATerm(), OneHistory()
-        self.old_leaders = OldLeadersLetGo()
-        at_once = not cluster.plan.interval
-        self.committed = CommittedStays(self.shown, synced_at_once=at_once)
-        self.counters, self.words = Counters(), WordsAfterDisk(synced_at_once=at_once)
-        self.group = OneChangeOfTheGroup(self.committed)
+        self.observed: dict[str, Observed] = {}
+        self.leaders, self.history = OneLeaderPerTerm(), OneHistory()
+        self.old_leaders = OldLeadersStepDown()
+        sync_always = not cluster.plan.interval
+        self.committed = CommittedStays(self.observed, sync_always=sync_always)
+        self.counters, self.durability = Counters(), SyncBeforeSend(sync_always=sync_always)
+        self.group = OneMembershipChange(self.committed)
         self.states = EqualStates()
-        sessions = SessionsTwin()
+        sessions = SessionsModel()
         self.noted, self.executed = NotedOnce(), ExecutedStays()
-        self._ledger_judges = (sessions, KeysOnce(), ClaimsTwin(sessions), self.executed, self.noted)
+        self._ledger_checkers = (sessions, KeysOnce(), ClaimsModel(sessions), self.executed, self.noted)
         self.calls = EachCallEndsOnce()
         self.answers = AnswersAreTrue(self.noted)
         self.reads, self.blocks = ReadsSeeTheCommitted(), BlocksOnce()
@@ -86,28 +88,28 @@ class Judges:
     # -- nodes
 
     def started(self, node: SimNode) -> None:
-        if self._cluster.plan.interval and node.lacks:
-            self.words.forget_entries(node.name)
-        self.words.started(node)
-        shown = self.shown.setdefault(node.name, Shown())
-        shown.terms.clear()  # everything that the disk gave back is judged anew
-        shown.groups.clear()
-        shown.end = 0
-        self._look(node, shown, starting=True)
+        if self._cluster.plan.interval and node.may_have_lost_entries:
+            self.durability.forget_entries(node.name)
+        self.durability.started(node)
+        observed = self.observed.setdefault(node.name, Observed())
+        observed.terms.clear()  # check the recovered log again from its start
+        observed.groups.clear()
+        observed.end = 0
+        self._observe(node, observed, starting=True)
 
     def wiped(self, node: SimNode) -> None:
-        """What its disk had is gone, and with it what it had promised."""
-        self.words.forget(node.name)
+        """Forget the votes and acknowledgments of a node whose disk was replaced."""
+        self.durability.forget(node.name)
         self.leaders.forget(node.name)
         self.committed.forget(node.name)
 
     def crashed(self, node: SimNode) -> None:
         for record in self.calls.crashed(node.name):
-            record.heard, record.ended_s = Heard.LOST, self._cluster.timeline.now_s
+            record.outcome, record.ended_s = CallOutcome.LOST, self._cluster.timeline.now_s
             self._cluster.workload.lost(record)
-        shown = self.shown.get(node.name)
-        if shown is not None and shown.life == node.lives and node.has_replica():
-            self._look(node, shown)
+        observed = self.observed.get(node.name)
+        if observed is not None and observed.life == node.lives and node.has_replica():
+            self._observe(node, observed)
 
     def stopped_without_cause(self, node: SimNode, error: BaseException) -> None:
         if isinstance(error, Violation):
@@ -115,19 +117,19 @@ class Judges:
         raise Violation("I17", f"{node.name} stops without a cause: {type(error).__name__}: {error}") from error
 
     def stepped(self, node: SimNode) -> None:
-        shown = self.shown[node.name]
-        self._look(node, shown)
-        self.old_leaders.stepped(node, shown)
+        observed = self.observed[node.name]
+        self._observe(node, observed)
+        self.old_leaders.stepped(node, observed)
         self.calls.stepped(node)
 
-    def _look(self, node: SimNode, shown: Shown, *, starting: bool = False) -> None:
-        change = look(node, shown)
+    def _observe(self, node: SimNode, observed: Observed, *, starting: bool = False) -> None:
+        change = observe(node, observed)
         if change is None:
             return
         if change.cut_from is not None and not starting:
-            self.words.cut(node.name, change.cut_from, shown.terms.get(change.cut_from - 1, 0))
+            self.durability.cut(node.name, change.cut_from, observed.terms.get(change.cut_from - 1, 0))
         self.history.stepped(change)
-        if node.up:  # one that ended in the middle of a step had no time to make its words agree
+        if node.up:  # a node that crashed in mid-step may have inconsistent counters
             self.leaders.stepped(change)
             self.committed.stepped(change)
             self.counters.stepped(change)
@@ -136,15 +138,15 @@ class Judges:
     def sent(self, sender: str, receiver: str, message: dict[str, Any]) -> None:
         node = self._cluster.nodes[sender]
         kind = message["type"]
-        if sender not in self.shown:
+        if sender not in self.observed:
             return
         if kind == "response_vote":
             self.leaders.voted(sender, receiver, message["term"])
         elif kind == "request_vote":
             self.leaders.voted(sender, sender, message["term"])
         elif kind == "append_entries":
-            self.committed.told(node, message["commit_index"])
-        self.words.sent(node, message)
+            self.committed.commit_announced(node, message["commit_index"])
+        self.durability.sent(node, message)
 
     # -- the ledger
 
@@ -154,36 +156,36 @@ class Judges:
             return
         identity = (applied.proposer, applied.seq)
         if identity in self._effects:
-            return  # proposed twice: the answers of the first time
+            return  # a duplicate entry only repeats the first one's answers
         self._effects.add(identity)
         self.effects += 1
         for command, answer in zip(decode_entry(entry).commands, applied.answers, strict=True):
-            for judge in self._ledger_judges:
-                judge.committed(index, command, answer)
+            for checker in self._ledger_checkers:
+                checker.committed(index, command, answer)
 
     # -- calls
 
-    def call_began(self, record: Record) -> None:
-        record.noted_before = len(self.noted.places)
+    def call_began(self, record: CallRecord) -> None:
+        record.noted_before = len(self.noted.positions)
         record.executed_before = len(self.executed.outcomes)
         self.calls.began(record)
 
-    def call_ended(self, node: SimNode, record: Record) -> None:
+    def call_ended(self, node: SimNode, record: CallRecord) -> None:
         self.calls.ended(record)
         self.answers.ended(record)
-        self.reads.ended(record, len(node.ledger.tally.places), len(node.ledger.executed))
+        self.reads.ended(record, len(node.ledger.tally.positions), len(node.ledger.executed))
         self.blocks.ended(record, node.replica.session)
 
-    # -- the end
+    # -- the end of the run, after all faults have ended
 
-    def is_healed(self, probes: list[Record]) -> bool:
-        return all(probe.heard is Heard.COMMITTED for probe in probes) and not self.calls.still_open()
+    def is_healed(self, probes: list[CallRecord]) -> bool:
+        return all(probe.outcome is CallOutcome.COMMITTED for probe in probes) and not self.calls.still_open()
 
-    def healed(self, probes: list[Record]) -> None:
+    def healed(self, probes: list[CallRecord]) -> None:
         cluster = self._cluster
         for probe in probes:
-            if probe.heard is not Heard.COMMITTED:
-                raise Violation("I16", f"{probe.node} does not answer after healing: {probe.heard.value} {probe.why}")
+            if probe.outcome is not CallOutcome.COMMITTED:
+                raise Violation("I16", f"{probe.node} does not answer after healing: {probe.outcome.value} {probe.why}")
         for record in self.calls.still_open():
             raise Violation("I16", f"call {record.id} ({record.what}) of {record.node} is open after healing")
         self.answers.healed()
@@ -200,7 +202,10 @@ class Judges:
         if node.ledger.tally.doubled:
             raise Violation("I8", f"calls {node.ledger.tally.doubled} took effect twice at {node.name}")
         for record in self.answers.records:
-            if record.heard is Heard.COMMITTED and node.ledger.tally.places.get(record.number) != record.answer:
+            if (
+                record.outcome is CallOutcome.COMMITTED
+                and node.ledger.tally.positions.get(record.number) != record.answer
+            ):
                 raise Violation("I6", f"call {record.number}, answered {record.answer}, is not so at {node.name}")
         behind = node.replica.raft.library.last_applied < self.committed.end
         for key, outcome in self.executed.outcomes.items():

@@ -1,7 +1,7 @@
-"""Judges of the committed history: each sees every command that takes effect once, in the order of the log, with its answer.
+"""Checkers of the committed history. Each sees every effective command once, in log order, with its answer.
 
-They are naive twins: plain dicts that follow the words of the design, not the code of the ledger. A key is free, claimed, ended or
-executed; a session is open or closed; that is all they know.
+They are reference models: plain dicts written from the design, independently of the ledger's code. I8, I9 and so on are
+the invariants in docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -21,16 +21,18 @@ def is_refused(answer: Any) -> bool:
 
 
 def keys_of(runs: list[int]) -> list[int]:
+    """Decode delta-encoded ranges into a list of keys."""
     bounds = list(accumulate(runs))
     return [key for first, stop in zip(bounds[::2], bounds[1::2], strict=True) for key in range(first, stop)]
 
 
 def pairs_of(flat: list[int]) -> list[tuple[int, int]]:
+    """Decode a flat list of (key delta, attempt) into (key, attempt) pairs."""
     return list(zip(accumulate(flat[::2]), flat[1::2], strict=True))
 
 
-class SessionsTwin:
-    """Who is open; and I12: what a closed session still can do is a late mark."""
+class SessionsModel:
+    """Tracks the open sessions. I12: a closed session can do nothing except record a late mark."""
 
     name = "I12"
 
@@ -44,7 +46,7 @@ class SessionsTwin:
         match command:
             case [Opcode.OPEN_SESSION, str(node), *_]:
                 if answer in self.open and self.open[answer] == node:
-                    return  # asked twice in one life
+                    return  # the same process asked twice
                 if answer <= self.newest:
                     raise Violation(self.name, f"entry {index}: session {answer} of {node} was used before")
                 self.newest = answer
@@ -63,8 +65,8 @@ class SessionsTwin:
             case [Opcode.EXECUTE | Opcode.EXECUTE_CLAIMED, int(number), _, keys]:
                 if number not in self.open:
                     marked = keys_of(keys) if command[0] == Opcode.EXECUTE else [key for key, _ in pairs_of(keys)]
-                    told = {key for runs in answer for key in keys_of(runs)}
-                    if not set(marked) <= told:
+                    reported = {key for runs in answer for key in keys_of(runs)}
+                    if not set(marked) <= reported:
                         raise Violation(self.name, f"entry {index}: closed session {number} marks as if it were open")
 
 
@@ -85,13 +87,15 @@ class KeysOnce:
             self.next_key = answer + command[2]
 
 
-class ClaimsTwin:
-    """I10: a claim raises the attempt by one, one session hears go for it, and nothing is taken from an open session. *Resolved* is heard
-    only of a key that an operator let run again, until a run of it may have begun."""
+class ClaimsModel:
+    """I10: each claim increases the attempt by one, and no claim is taken from an open session.
+
+    The answer RESOLVED is valid only for a key that an operator allowed to run again, until that run may have started.
+    """
 
     name = "I10"
 
-    def __init__(self, sessions: SessionsTwin) -> None:
+    def __init__(self, sessions: SessionsModel) -> None:
         self._sessions = sessions
         self._attempts: dict[int, int] = {}
         self._holders: dict[int, int] = {}  # key -> session that runs it
@@ -108,8 +112,8 @@ class ClaimsTwin:
                     if kind in (ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED):
                         self._claimed(index, session, key, after, kind, attempt)
             case [Opcode.RELEASE | Opcode.FAIL, int(), flat]:
-                for (key, _), yes in zip(pairs_of(flat), answer, strict=True):
-                    if yes:
+                for (key, _), accepted in zip(pairs_of(flat), answer, strict=True):
+                    if accepted:
                         self._holders.pop(key, None)
             case [Opcode.EXECUTE, _, _, runs]:
                 for key in set(keys_of(runs)) - set(keys_of(answer[2])):
@@ -142,7 +146,7 @@ class ClaimsTwin:
 
 
 class ExecutedStays:
-    """I11: executed is final, its outcome is the first one, and it is new to one caller only."""
+    """I11: a mark is final, its first outcome is kept, and only one caller learns that it was the first."""
 
     name = "I11"
 
@@ -160,8 +164,8 @@ class ExecutedStays:
                     if key in overtaken:
                         continue
                     if (key in already) != (key in self.outcomes):
-                        told = "already" if key in already else "new"
-                        raise Violation(self.name, f"entry {index}: key {key} is {told} to its caller")
+                        reported = "already" if key in already else "new"
+                        raise Violation(self.name, f"entry {index}: key {key} is {reported} to its caller")
                     self.outcomes.setdefault(key, outcome)
             case [Opcode.CLAIM, int(), flat]:
                 for (key, _), kind in zip(pairs_of(flat), answer[::3], strict=True):
@@ -179,20 +183,20 @@ class ExecutedStays:
 
 
 class NotedOnce:
-    """I8, second half: a command that was proposed again has one effect. The tally's numbers show it."""
+    """I8, second half: a command that is proposed twice takes effect once. Checked with the `Tally` table."""
 
     name = "I8"
 
     def __init__(self) -> None:
-        self.places: dict[int, int] = {}
+        self.positions: dict[int, int] = {}
 
     def committed(self, index: int, command: list[Any], answer: Any) -> None:
         if command[0] == NOTE and not is_refused(answer):
             number = command[1]
-            if number in self.places:
+            if number in self.positions:
                 raise Violation(self.name, f"entry {index}: call {number} takes effect a second time")
-            self.places[number] = answer
-            if answer != len(self.places):
+            self.positions[number] = answer
+            if answer != len(self.positions):
                 raise Violation(
-                    self.name, f"entry {index}: call {number} is told place {answer}, it is {len(self.places)}"
+                    self.name, f"entry {index}: call {number} is told place {answer}, it is {len(self.positions)}"
                 )

@@ -1,7 +1,7 @@
-"""Judges of the log: one class for each invariant of docs/develop/consensus.md that speaks of terms, entries, commits and disks.
+"""Checkers of the Raft invariants in docs/develop/consensus.md: terms, entries, commits and durability.
 
-They see what a node shows after each of its steps, as a `Change`: only what differs from its last step, so that a step costs little. None
-of them asks the node what it thinks is right: each keeps its own record of what was said, logged and synced.
+After each step of a node, `observe` computes a `Change` from its previous state, which keeps the checks cheap. Each
+checker keeps its own record of what was sent, logged and synced.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 Entry = tuple[bytes, int, int]  # command, index, term
 GroupRecord = tuple[int, tuple[str, ...], tuple[str, ...]]  # index, before, after
-OLD_LEADER_S = 3.0  # its fallback is 0.4 s; what was held back on the way may let it hope a little longer
-TERMS_MAX = 100  # in a run of 72 s; the busiest ones see half of that
+OLD_LEADER_S = 3.0  # a leader steps down after 0.4 s without a quorum, but delayed messages can extend that
+TERMS_MAX = 100  # in a run of 72 s; the busiest runs reach half of this
 
 
 class Violation(Exception):
-    """`invariant` is its name in docs/develop/consensus.md."""
+    """An invariant was violated. `invariant` is its ID in docs/develop/consensus.md."""
 
     def __init__(self, invariant: str, what: str) -> None:
         super().__init__(f"{invariant} is broken: {what}")
@@ -29,8 +29,8 @@ class Violation(Exception):
 
 
 @dataclass(slots=True)
-class Shown:
-    """What a node showed after its last step. `terms` is its log as the simulator saw it grow, kept across its lives."""
+class Observed:
+    """A node's Raft state after its last step. `terms` maps log index to term, and is kept across restarts."""
 
     life: int = 0
     term: int = 0
@@ -41,22 +41,24 @@ class Shown:
     end: int = 0
     synced: int = 0
     terms: dict[int, int] = field(default_factory=dict)
-    groups: list[GroupRecord] = field(default_factory=list)  # in the log
+    groups: list[GroupRecord] = field(default_factory=list)  # membership changes in the log
 
 
 @dataclass(slots=True, kw_only=True)
 class Change:
+    """What changed in one step of a node."""
+
     node: SimNode
-    now: Shown
-    leads_anew: bool
-    committed: list[tuple[int, int]]  # (index, term), newly committed as this node says
+    now: Observed
+    became_leader: bool
+    committed: list[tuple[int, int]]  # (index, term) of the entries that this node newly considers committed
     added: list[Entry]
     before_added: int | None  # the term of the entry before the first of `added`
     cut_from: int | None
 
 
-class OneLeaderATerm:
-    """I1: and nobody votes twice in one."""
+class OneLeaderPerTerm:
+    """I1: a term has at most one leader, and no node votes twice in a term."""
 
     name = "I1"
 
@@ -66,7 +68,7 @@ class OneLeaderATerm:
         self._voters: dict[tuple[int, str], set[str]] = {}  # (term, candidate) -> who voted for it
 
     def stepped(self, change: Change) -> None:
-        if not change.leads_anew:
+        if not change.became_leader:
             return
         term, name = change.now.term, change.node.name
         if self._leaders.setdefault(term, name) != name:
@@ -79,7 +81,7 @@ class OneLeaderATerm:
             )
 
     def forget(self, name: str) -> None:
-        """Its disk is gone, and with it its votes; that no harm comes of it, two leaders would show."""
+        """Forget the votes of a wiped node. If that did harm, it would show as two leaders in a term."""
         for vote in [vote for vote in self._votes if vote[1] == name]:
             del self._votes[vote]
 
@@ -90,8 +92,8 @@ class OneLeaderATerm:
             raise Violation(self.name, f"{voter} votes for {first} and for {candidate} in term {term}")
 
 
-class OldLeadersLetGo:
-    """Section 7 of the design: a leader that lost its majority steps down soon; and terms are not burnt (pre-vote)."""
+class OldLeadersStepDown:
+    """A leader that has lost its quorum steps down soon, and pre-votes keep the number of terms low."""
 
     name = "I1"
 
@@ -99,22 +101,23 @@ class OldLeadersLetGo:
         self.newest_term = 0
         self._newest_since_s = 0.0
 
-    def stepped(self, node: SimNode, shown: Shown) -> None:
+    def stepped(self, node: SimNode, observed: Observed) -> None:
         now_s = node.cluster.timeline.now_s
-        if shown.leads and shown.term > self.newest_term:
-            self.newest_term, self._newest_since_s = shown.term, now_s
-            if shown.term > TERMS_MAX:
-                raise Violation("I17", f"{node.name} leads term {shown.term} after {now_s:.0f} s")
-        elif shown.leads and shown.term < self.newest_term:
+        if observed.leads and observed.term > self.newest_term:
+            self.newest_term, self._newest_since_s = observed.term, now_s
+            if observed.term > TERMS_MAX:
+                raise Violation("I17", f"{node.name} leads term {observed.term} after {now_s:.0f} s")
+        elif observed.leads and observed.term < self.newest_term:
             for_s = now_s - max(self._newest_since_s, node.awake_since_s)
             if for_s > OLD_LEADER_S:
                 raise Violation(
-                    self.name, f"{node.name} leads term {shown.term} {for_s:.1f} s after term {self.newest_term} began"
+                    self.name,
+                    f"{node.name} leads term {observed.term} {for_s:.1f} s after term {self.newest_term} began",
                 )
 
 
 class OneHistory:
-    """I2: the same index and term is the same command with the same past, in every log that ever was."""
+    """I2, log matching: entries with the same index and term have the same command and the same predecessors."""
 
     name = "I2"
 
@@ -137,17 +140,17 @@ class OneHistory:
 
 
 class CommittedStays:
-    """I3: one entry an index is ever committed, a majority has it on disk, and every later leader has it in its log."""
+    """I3: only one entry is ever committed at an index, a quorum has it on disk, and every later leader has it."""
 
     name = "I3"
 
-    def __init__(self, shown: dict[str, Shown], *, synced_at_once: bool) -> None:
-        self._shown, self._synced_at_once = shown, synced_at_once
-        self._wiped: dict[str, Shown] = {}  # what they showed before their disk was taken away
-        self.terms: dict[int, int] = {}  # index -> term of what is committed there
-        self._known_in: dict[int, int] = {}  # index -> term of the node that first said so
+    def __init__(self, observed: dict[str, Observed], *, sync_always: bool) -> None:
+        self._observed, self._sync_always = observed, sync_always
+        self._wiped: dict[str, Observed] = {}  # the state of nodes just before their disk was replaced
+        self.terms: dict[int, int] = {}  # index -> term of the committed entry
+        self._known_in: dict[int, int] = {}  # index -> term of the first node to report the commit
         self.end = 1
-        self._told = 1  # leaders have told followers of commits up to here
+        self._announced = 1  # the highest commit index that a leader has sent to a follower
 
     def stepped(self, change: Change) -> None:
         now = change.now
@@ -164,11 +167,11 @@ class CommittedStays:
                     f"entry {index} is committed in term {known} and, says {change.node.name}, in term {term}",
                 )
             self.end = max(self.end, index)
-        if change.leads_anew:
+        if change.became_leader:
             self._check_leader(change.node.name, now)
 
-    def _check_leader(self, name: str, now: Shown) -> None:
-        """By I2 one entry stands for all before it."""
+    def _check_leader(self, name: str, now: Observed) -> None:
+        """Check that a new leader has the last committed entry. By I2, it then has all earlier ones."""
         index = self.end
         while index >= now.first and self._known_in.get(index, 0) > now.term:
             index -= 1
@@ -177,19 +180,20 @@ class CommittedStays:
                 self.name, f"{name} leads term {now.term} without entry {index}, committed in term {self.terms[index]}"
             )
 
-    def told(self, leader: SimNode, commit_index: int) -> None:
-        """A leader says so in the middle of its step: what counts is what is on disk at that moment, its own disk included."""
+    def commit_announced(self, leader: SimNode, commit_index: int) -> None:
+        """Check a commit index at the moment it is sent, in mid-step: a quorum must already have it on disk."""
         journal = leader.storage.journal
         first = journal[0][1]
-        for index in range(max(self._told + 1, first), commit_index + 1):
+        for index in range(max(self._announced + 1, first), commit_index + 1):
             self._check_majority(leader, index, journal[index - first][2], journal.synced_index)
-        self._told = max(self._told, commit_index)
+        self._announced = max(self._announced, commit_index)
 
     def _check_majority(self, leader: SimNode, index: int, term: int, synced: int) -> None:
-        if not self._synced_at_once:
+        if not self._sync_always:
             return
         raft = leader.replica.raft
-        # Changes may have been appended since, perhaps after the count: one that is applied lets the next one in within the same step.
+        # The membership may have changed since the leader counted, even within this step, so try each membership since
+        # the entry.
         groups = list(dict.fromkeys(raft.members_at(at) for at in range(leader.storage.journal[-1][1], index - 1, -1)))
         for members in groups:
             holders = {name for name in members if self._holds(name, index, term)} - {leader.name}
@@ -204,19 +208,23 @@ class CommittedStays:
         )
 
     def _holds(self, name: str, index: int, term: int) -> bool:
-        """Now, or before its disk was taken away: its answer may have been on the way then."""
+        """Return whether the node has the entry on disk, or had it before a wipe while its ack was in flight."""
         return any(
-            shown is not None and (shown.first > index or (shown.terms.get(index) == term and shown.synced >= index))
-            for shown in (self._shown.get(name), self._wiped.get(name))
+            observed is not None
+            and (observed.first > index or (observed.terms.get(index) == term and observed.synced >= index))
+            for observed in (self._observed.get(name), self._wiped.get(name))
         )
 
     def forget(self, name: str) -> None:
-        if name in self._shown:
-            self._wiped[name] = self._shown.pop(name)
+        if name in self._observed:
+            self._wiped[name] = self._observed.pop(name)
 
 
 class Counters:
-    """I4, first half: within a life the commit index never falls nor passes the end of the log, and nothing uncommitted is applied."""
+    """I4, first half: the commit index never decreases within a process or passes the end of the log.
+
+    In addition, only committed entries are applied.
+    """
 
     name = "I4"
 
@@ -237,51 +245,51 @@ class Counters:
         self._last[name] = (now.life, now.commit, now.applied)
 
 
-class WordsAfterDisk:
-    """I5, what leaves a node; and I15: after a start a node has all it ever acknowledged, and every term it spoke in."""
+class SyncBeforeSend:
+    """I5: a node syncs before it acknowledges or votes. I15: a restart loses no acknowledged entry and no term."""
 
     name = "I5"
 
-    def __init__(self, *, synced_at_once: bool) -> None:
-        self._synced_at_once = synced_at_once
-        self._promised: dict[str, tuple[int, int]] = {}  # node -> (index, term) of the furthest acknowledged entry
-        self._spoke_in: dict[str, int] = {}
+    def __init__(self, *, sync_always: bool) -> None:
+        self._sync_always = sync_always
+        self._acknowledged: dict[str, tuple[int, int]] = {}  # node -> (index, term) of the furthest acknowledged entry
+        self._highest_term_sent: dict[str, int] = {}
 
     def sent(self, node: SimNode, message: dict[str, Any]) -> None:
         journal = node.storage.journal
         kind = message["type"]
         if kind == "next_node_idx" and message["success"]:
             index = message["next_node_idx"] - 1
-            if self._synced_at_once and index > journal.synced_index:
+            if self._sync_always and index > journal.synced_index:
                 raise Violation(
                     self.name, f"{node.name} acknowledges entry {index}, its disk ends at {journal.synced_index}"
                 )
             position = index - journal[0][1]
             if 0 <= position < len(journal):
                 term = journal[position][2]
-                if (term, index) > tuple(reversed(self._promised.get(node.name, (0, 0)))):
-                    self._promised[node.name] = (index, term)
+                if (term, index) > tuple(reversed(self._acknowledged.get(node.name, (0, 0)))):
+                    self._acknowledged[node.name] = (index, term)
         elif kind in ("response_vote", "request_vote") and journal.getCurrentTerm() < message["term"]:
             raise Violation(self.name, f"{node.name} speaks in term {message['term']}, its disk knows an older one")
         if kind in ("response_vote", "request_vote", "next_node_idx", "append_entries"):
-            self._spoke_in[node.name] = max(self._spoke_in.get(node.name, 0), message["term"])
+            self._highest_term_sent[node.name] = max(self._highest_term_sent.get(node.name, 0), message["term"])
 
     def forget(self, name: str) -> None:
         self.forget_entries(name)
-        self._spoke_in.pop(name, None)
+        self._highest_term_sent.pop(name, None)
 
     def forget_entries(self, name: str) -> None:
-        """With `--sync interval` a power cut takes them; terms and votes are synced all the same."""
-        self._promised.pop(name, None)
+        """Forget acknowledged entries, which `--sync interval` may lose in a power cut. Votes are always synced."""
+        self._acknowledged.pop(name, None)
 
     def cut(self, name: str, first_gone: int, term_before: int) -> None:
-        index, _ = self._promised.get(name, (0, 0))
+        index, _ = self._acknowledged.get(name, (0, 0))
         if index >= first_gone:
-            self._promised[name] = (first_gone - 1, term_before)
+            self._acknowledged[name] = (first_gone - 1, term_before)
 
     def started(self, node: SimNode) -> None:
         journal = node.storage.journal
-        index, term = self._promised.get(node.name, (0, 0))
+        index, term = self._acknowledged.get(node.name, (0, 0))
         first, (_, end, end_term) = journal[0][1], journal[-1]
         if index > end and end_term <= term:
             raise Violation(
@@ -292,15 +300,15 @@ class WordsAfterDisk:
             raise Violation(
                 "I15", f"{node.name} had acknowledged entry {index} of term {term}, now it holds an older one"
             )
-        if node.replica.raft.library.term < self._spoke_in.get(node.name, 0):
+        if node.replica.raft.library.term < self._highest_term_sent.get(node.name, 0):
             raise Violation(
                 "I15",
-                f"{node.name} spoke in term {self._spoke_in[node.name]} and starts in term {node.replica.raft.library.term}",
+                f"{node.name} spoke in term {self._highest_term_sent[node.name]} and starts in term {node.replica.raft.library.term}",
             )
 
 
-class OneChangeOfTheGroup:
-    """I14: a leader's log holds at most one change that is not committed, and its group is that of the last record."""
+class OneMembershipChange:
+    """I14: a leader's log has at most one uncommitted membership change, and the last change defines its group."""
 
     name = "I14"
 
@@ -320,8 +328,8 @@ class OneChangeOfTheGroup:
             raise Violation(self.name, f"{name} counts {sorted(members)}, its log says {sorted(after)}")
 
 
-def look(node: SimNode, before: Shown) -> Change | None:
-    """What is new since `before`, which is brought up to date. None: nothing."""
+def observe(node: SimNode, before: Observed) -> Change | None:
+    """Update `before` to the node's current state and return the change, or None if there is none."""
     raft, journal = node.replica.raft, node.storage.journal
     term, leads, commit, applied = (
         raft.library.term,
@@ -342,7 +350,7 @@ def look(node: SimNode, before: Shown) -> Change | None:
         and node.lives == before.life
     ):
         return None
-    leads_anew = leads and not (before.leads and before.term == term and before.life == node.lives)
+    became_leader = leads and not (before.leads and before.term == term and before.life == node.lives)
     added: list[Entry] = []
     cut_from, before_added = None, None
     if not same_log or node.lives != before.life:
@@ -356,7 +364,7 @@ def look(node: SimNode, before: Shown) -> Change | None:
     return Change(
         node=node,
         now=before,
-        leads_anew=leads_anew,
+        became_leader=became_leader,
         committed=committed,
         added=added,
         before_added=before_added,
@@ -364,26 +372,26 @@ def look(node: SimNode, before: Shown) -> Change | None:
     )
 
 
-def _compare_logs(journal: Any, shown: Shown, first: int, end: int) -> tuple[int | None, list[Entry], int | None]:
-    """Walks back from where the old log ended to where both agree: (first index that is gone, new entries, term before them)."""
-    terms = shown.terms
-    agree = min(shown.end, end)
+def _compare_logs(journal: Any, observed: Observed, first: int, end: int) -> tuple[int | None, list[Entry], int | None]:
+    """Update `observed` from the journal. Return (first removed index, new entries, term of the entry before them)."""
+    terms = observed.terms
+    agree = min(observed.end, end)
     while agree >= first and terms.get(agree) != journal[agree - first][2]:
         agree -= 1
     cut_from = None
-    if agree < shown.end:
+    if agree < observed.end:
         cut_from = max(agree + 1, first)
-        for index in range(agree + 1, shown.end + 1):
+        for index in range(agree + 1, observed.end + 1):
             terms.pop(index, None)
-        while shown.groups and shown.groups[-1][0] > agree and shown.groups[-1][0] >= first:
-            shown.groups.pop()
+        while observed.groups and observed.groups[-1][0] > agree and observed.groups[-1][0] >= first:
+            observed.groups.pop()
     start = max(agree + 1, first)
     added = list(journal[start - first :])
     before_added = journal[start - first - 1][2] if start > first else None
     for command, index, term in added:
         terms[index] = term
         if command[:1] == MEMBERSHIP and (change := group_change(command)) is not None:
-            shown.groups.append((index, change.before, change.after))
+            observed.groups.append((index, change.before, change.after))
     if len(terms) > 2 * (end - first) + 4000:
         for index in [known for known in terms if known < first - 1000]:
             del terms[index]

@@ -1,7 +1,7 @@
-"""The executor port in virtual time: a task given now runs whole, a little later, on its node.
+"""A simulated replacement for the background thread that writes snapshots.
 
-In production one worker thread writes snapshots. Here a task is an action of the timeline: between being given and being run, the
-node steps on and its ledger changes, which is what a thread would let happen. A crashed node's tasks are forgotten.
+Each task runs atomically after a short random delay in virtual time. The node keeps running during the delay, as it
+would beside a real thread. The tasks of a crashed node are dropped.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ TASK_DELAY_S = (0.0005, 0.03)
 
 
 class SimBackground(Executor):
-    """`run_at(time_s, action)`: the node runs `action` then, if this life of it still runs."""
+    """An executor with one worker. `run_at(time_s, action)` must drop the action if the node has crashed by then."""
 
     def __init__(self, now: Callable[[], float], run_at: Callable[[float, Callable[[], None]], None], rng: Random):
         self._now, self._run_at, self._rng = now, run_at, rng
@@ -41,13 +41,13 @@ class SimBackground(Executor):
                 future.cancel()
 
     def _run_next(self) -> None:
-        """One worker: tasks run in the order in which they were given, whatever delayed this one."""
+        """Run the oldest task, so that tasks run in submit order whatever their delays."""
         future, task = self._waiting.popleft()
         if not future.set_running_or_notify_cancel():
             return
         try:
             answer = task()
-        except Exception as error:  # as a thread pool does: whoever asks for the result hears of it
+        except Exception as error:  # like a thread pool, report the error through the future
             future.set_exception(error)
         else:
             future.set_result(answer)

@@ -1,9 +1,9 @@
-"""Virtual time: a heap of things to do, and the clocks that each node reads.
+"""Virtual time for the simulation: the event queue, and each node's clocks.
 
-Nothing here waits. `Timeline` jumps from one action to the next; equal times run in the order they were asked for, so a run is a
-function of its seed. A node sees time through its own `NodeClock`: its monotonic clock starts at another value on every machine (nobody
-may compare two of them), its wall clock may jump, and both go on while the node computes, because what a step costs is spent on them.
-Without that cost a retry storm, or a loop that ends by the clock, would be free and so invisible.
+`Timeline` jumps from one action to the next, and breaks ties by scheduling order, so a run depends only on its seed.
+Each node has its own `NodeClock`. Monotonic clocks start at different values, so that comparing two of them fails, and
+wall clocks can jump. Both advance by the cost of the node's work; otherwise a retry storm would be free and go
+unnoticed.
 """
 
 from __future__ import annotations
@@ -13,28 +13,28 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 WALL_AT_START_S = 1_750_000_000.0
-READING_S = 0.5e-6  # a loop that only looks at the clock must end as well
+READING_S = 0.5e-6  # reading the clock costs time, so that a loop that polls it ends
 
 
 class Timeline:
-    """Actions in order of (time, order of asking)."""
+    """A queue of actions, ordered by time and then by scheduling order."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
         self.actions_done = 0
         self._heap: list[tuple[float, int, Callable[[], None]]] = []
-        self._asked = 0
+        self._sequence = 0
 
     def at(self, time_s: float, action: Callable[[], None]) -> None:
         """`action` runs at `time_s`, or next if that has passed."""
-        self._asked += 1
-        heapq.heappush(self._heap, (max(time_s, self.now_s), self._asked, action))
+        self._sequence += 1
+        heapq.heappush(self._heap, (max(time_s, self.now_s), self._sequence, action))
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
         self.at(self.now_s + delay_s, action)
 
     def run_until(self, end_s: float) -> None:
-        """Also what the actions ask for on the way, up to and including `end_s`."""
+        """Run all actions up to and including `end_s`, including those that are scheduled along the way."""
         heap = self._heap
         while heap and heap[0][0] <= end_s:
             self.now_s, _, action = heapq.heappop(heap)
@@ -61,13 +61,13 @@ class NodeClock:
         return WALL_AT_START_S + self.timeline.now_s + self.spent_s + self.wall_offset_s
 
     def compute(self, seconds: float) -> None:
-        """The processor worked: slower on a slow one."""
+        """Spend CPU time, scaled by `slowness`."""
         self.spent_s += seconds * self.slowness
 
     def wait(self, seconds: float) -> None:
-        """The node waited for a device: the same on each processor."""
+        """Spend time waiting for a device, regardless of `slowness`."""
         self.spent_s += seconds
 
     def now_s(self) -> float:
-        """The cluster's time at this point inside the node's step; for the simulator only."""
+        """Return the simulation's time within the current step. Code under test must not use this."""
         return self.timeline.now_s + self.spent_s

@@ -1,10 +1,11 @@
-"""The disk port in memory, as bad as a real disk may be.
+"""An in-memory disk with the failure modes of a real one.
 
-What a program wrote is seen by it at once, but what a power cut leaves is another matter: each page written since the last sync of its
-file may be there, be missing, or be torn in its middle, whatever the order of writing; the file's size may be the old one or the new one;
-and an entry of the directory (created, renamed, removed) may be lost until the directory itself was synced. A killed process, unlike a
-power cut, loses nothing that was written. A sync that failed proves nothing, ever: its pages stay at risk.
-Asked for, a disk also fills up, fails a sync (EIO), syncs slowly, turns a bit, or ends its node in the middle of an operation.
+A write is readable immediately and survives a killed process. After a power cut, each page written since the file's
+last sync is present, missing or torn, in any order; the file may have its old or new size; and directory changes are
+lost unless the directory was synced. After a failed sync, later syncs do not make the file durable.
+
+On request, the disk also fills up, fails with EIO, syncs slowly, flips a bit, or crashes its node in the middle of an
+operation.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ SYNC_S = (0.00008, 0.0004)
 
 
 class SimulatedCrash(BaseException):
-    """The node dies here. A BaseException, so that no handler of the node can catch it."""
+    """Raised where the node crashes. It is a BaseException so that the node's handlers do not catch it."""
 
     def __init__(self, *, power: bool) -> None:
         super().__init__("simulated crash")
@@ -31,12 +32,12 @@ class SimulatedCrash(BaseException):
 @dataclass(slots=True, eq=False)
 class _Inode:
     data: bytearray = field(default_factory=bytearray)
-    undo: dict[int, bytes] = field(default_factory=dict)  # page -> what a power cut may bring back
-    synced_bytes: int = 0  # the size that is certain
-    failed: bool = False  # a sync failed: no later one makes these pages certain
+    undo: dict[int, bytes] = field(default_factory=dict)  # page -> old content, which a power cut may restore
+    synced_bytes: int = 0  # the size at the last sync
+    failed: bool = False  # a sync failed, so later syncs have no effect
 
     def touch(self, start: int, end: int) -> None:
-        """Remembers the pages of [start, end) before they change."""
+        """Save the pages of [start, end) before they change."""
         for page in range(start // PAGE_BYTES, -(-end // PAGE_BYTES)):
             if page not in self.undo:
                 self.undo[page] = bytes(self.data[page * PAGE_BYTES : (page + 1) * PAGE_BYTES])
@@ -47,7 +48,7 @@ class _Inode:
             self.synced_bytes = len(self.data)
 
     def lose_unsynced(self, rng: Random) -> None:
-        """Each page at risk: there, gone, or new up to some byte and old behind it; the size: any that it may have had."""
+        """Simulate a power cut: keep, revert or tear each unsynced page, and choose any size the file may have had."""
         self.failed = False
         if not self.undo and self.synced_bytes == len(self.data):
             return
@@ -57,9 +58,9 @@ class _Inode:
         for page, old in sorted(self.undo.items()):
             start, end = page * PAGE_BYTES, min((page + 1) * PAGE_BYTES, high)
             before, now = old.ljust(PAGE_BYTES, b"\0")[: end - start], self.data[start:end]
-            changed = [place for place in range(end - start) if before[place] != now[place]]
+            changed = [position for position in range(end - start) if before[position] != now[position]]
             if changed:
-                torn = rng.choice(changed) + rng.randrange(2)  # where tearing is seen
+                torn = rng.choice(changed) + rng.randrange(2)  # tear at a changed byte, so that it is visible
                 cut = rng.choice((0, torn, torn, end - start))
                 self.data[start + cut : end] = before[cut:]
         del self.data[size:]
@@ -76,30 +77,30 @@ class SimFile:
 
     def write_at(self, offset: int, data: bytes) -> None:
         disk, inode = self._disk, self._inode
-        late = disk._begin(self._life, lambda: self._put(offset, data[: max(1, len(data) // 2)]), len(data))
-        room = disk.room_bytes()
+        crash_after = disk._begin(self._life, lambda: self._put(offset, data[: max(1, len(data) // 2)]), len(data))
+        free = disk.free_bytes()
         growth = max(0, offset + len(data) - len(inode.data))
-        if growth > room:
-            self._put(offset, data[: max(0, len(data) - (growth - room))])
+        if growth > free:
+            self._put(offset, data[: max(0, len(data) - (growth - free))])
             raise OSError(errno.ENOSPC, "No space left on device (simulated)")
         if disk.failing_writes and disk._take_failure():
             raise OSError(errno.EIO, "Input/output error (simulated)")
         self._put(offset, data)
-        disk._end(late)
+        disk._end(crash_after)
 
     def size_bytes(self) -> int:
         return len(self._inode.data)
 
     def truncate(self, size_bytes: int) -> None:
-        late = self._disk._begin(self._life, lambda: None, 0)
+        crash_after = self._disk._begin(self._life, lambda: None, 0)
         self._inode.touch(size_bytes, len(self._inode.data))
         del self._inode.data[size_bytes:]
         self._inode.data.extend(bytes(size_bytes - len(self._inode.data)))
-        self._disk._end(late)
+        self._disk._end(crash_after)
 
     def sync(self) -> None:
         disk = self._disk
-        late = disk._begin(self._life, lambda: None, 0)
+        crash_after = disk._begin(self._life, lambda: None, 0)
         disk.syncs += 1
         disk.wait(disk.rng.uniform(*SYNC_S) + disk.slow_sync_s * disk.rng.random())
         if not disk.failing_writes and disk._take_failure():
@@ -107,7 +108,7 @@ class SimFile:
             raise OSError(errno.EIO, "Input/output error (simulated)")
         if disk.honest_sync:
             self._inode.sync()
-        disk._end(late)
+        disk._end(crash_after)
 
     def close(self) -> None:
         pass
@@ -122,77 +123,77 @@ class SimFile:
 
 
 class SimDisk:
-    """One directory. `wait(seconds)` spends the node's time; `rng` decides what a crash leaves."""
+    """A simulated data directory. `wait(seconds)` spends the node's time, and `rng` decides what survives a crash."""
 
     def __init__(self, rng: Random, wait: Callable[[float], None]) -> None:
         self.rng, self.wait = rng, wait
         self.syncs = 0
         self.slow_sync_s = 0.0
-        self.honest_sync = True  # False: a mutant, a disk that says synced and is not
-        self.failures_due = 0  # that many syncs, or writes, end with EIO
+        self.honest_sync = True  # False: syncs succeed but do nothing
+        self.failures_due = 0  # the number of upcoming syncs, or writes, that fail with EIO
         self.failing_writes = False
         self.limit_bytes: int | None = None
         self.operations_until_crash: int | None = None
         self.crash_cuts_power = True
         self._life = 0
-        self._now: dict[str, _Inode] = {}
-        self._certain: dict[str, _Inode] = {}
-        self._changes: list[tuple[str, str, str, _Inode | None]] = []  # of the directory, since its last sync
+        self._entries: dict[str, _Inode] = {}
+        self._durable: dict[str, _Inode] = {}
+        self._changes: list[tuple[str, str, str, _Inode | None]] = []  # directory changes since its last sync
 
-    # -- the port
+    # -- the interface that the storage code uses
 
     def names(self) -> list[str]:
-        return sorted(self._now)
+        return sorted(self._entries)
 
     def size_bytes(self, name: str) -> int:
-        return len(self._found(name).data)
+        return len(self._inode_of(name).data)
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
-        data = self._found(name).data
+        data = self._inode_of(name).data
         end = len(data) if size_bytes is None else offset + size_bytes
         part = bytes(data[offset:end])
         self.wait(CALL_S + len(part) / BYTES_PER_S)
         return part
 
     def open(self, name: str) -> SimFile:
-        return SimFile(self, self._found(name), self._life)
+        return SimFile(self, self._inode_of(name), self._life)
 
     def create(self, name: str) -> SimFile:
-        if name in self._now:
+        if name in self._entries:
             raise FileExistsError(errno.EEXIST, "File exists (simulated)", name)
-        if self.room_bytes() <= 0:
+        if self.free_bytes() <= 0:
             raise OSError(errno.ENOSPC, "No space left on device (simulated)", name)
         inode = _Inode()
         self._change("create", name, name, inode)
         return SimFile(self, inode, self._life)
 
     def rename(self, old: str, new: str) -> None:
-        self._found(old)
+        self._inode_of(old)
         self._change("rename", old, new, None)
 
     def remove(self, name: str) -> None:
-        self._found(name)
+        self._inode_of(name)
         self._change("remove", name, name, None)
 
     def sync_directory(self) -> None:
-        late = self._begin(self._life, lambda: None, 0)
+        crash_after = self._begin(self._life, lambda: None, 0)
         self.syncs += 1
         self.wait(self.rng.uniform(*SYNC_S) + self.slow_sync_s * self.rng.random())
         if self.honest_sync:
-            self._certain = dict(self._now)
+            self._durable = dict(self._entries)
             self._changes.clear()
-        self._end(late)
+        self._end(crash_after)
 
-    # -- what the world does to it
+    # -- fault injection
 
     def used_bytes(self) -> int:
-        return sum(len(inode.data) for inode in self._now.values())
+        return sum(len(inode.data) for inode in self._entries.values())
 
-    def room_bytes(self) -> int:
+    def free_bytes(self) -> int:
         return 1 << 60 if self.limit_bytes is None else self.limit_bytes - self.used_bytes()
 
     def crash(self, *, power: bool) -> None:
-        """After it the disk can be opened by the next life of the node; files of the former life are dead."""
+        """Invalidate the open files and, if `power` is set, lose unsynced data."""
         self._life += 1
         self.operations_until_crash = None
         self.failures_due = 0
@@ -202,36 +203,36 @@ class SimDisk:
             survivors = self._changes[: self.rng.randrange(len(self._changes) + 1)]
         else:
             survivors = [change for change in self._changes if self.rng.random() < 0.5]
-        entries = dict(self._certain)
+        entries = dict(self._durable)
         for change in survivors:
             _apply_change(entries, change)
         for inode in list(entries.values()):
             inode.lose_unsynced(self.rng)
-        self._now, self._certain = entries, dict(entries)
+        self._entries, self._durable = entries, dict(entries)
         self._changes.clear()
 
-    def forgive(self) -> None:
-        """The failed pages were written in the end: a later sync counts again."""
-        for inode in self._now.values():
+    def clear_sync_failures(self) -> None:
+        """Pretend that the pages of failed syncs were written after all, so that later syncs work again."""
+        for inode in self._entries.values():
             inode.failed = False
 
-    def turn_a_bit(self, name: str, offset: int, bit: int) -> None:
-        """At rest: both what is read now and what a power cut would leave."""
-        self._found(name).data[offset] ^= 1 << bit
+    def flip_bit(self, name: str, offset: int, bit: int) -> None:
+        """Flip one bit of a file, as bit rot would."""
+        self._inode_of(name).data[offset] ^= 1 << bit
 
-    # -- inside
+    # -- internals
 
-    def _found(self, name: str) -> _Inode:
-        if name not in self._now:
+    def _inode_of(self, name: str) -> _Inode:
+        if name not in self._entries:
             raise FileNotFoundError(errno.ENOENT, "No such file (simulated)", name)
-        return self._now[name]
+        return self._entries[name]
 
     def _change(self, kind: str, old: str, new: str, inode: _Inode | None) -> None:
-        late = self._begin(self._life, lambda: None, 0)
+        crash_after = self._begin(self._life, lambda: None, 0)
         change = (kind, old, new, inode)
-        _apply_change(self._now, change)
+        _apply_change(self._entries, change)
         self._changes.append(change)
-        self._end(late)
+        self._end(crash_after)
 
     def _take_failure(self) -> bool:
         if self.failures_due:
@@ -240,7 +241,10 @@ class SimDisk:
         return False
 
     def _begin(self, life: int, half: Callable[[], None], size_bytes: int) -> bool:
-        """Costs time; a due crash happens before the operation, in its middle (`half`), or, if this is True, after it."""
+        """Spend an operation's time and raise a due crash, either before the operation or after `half` of it.
+
+        Return True if the crash is to happen after the operation instead.
+        """
         if life != self._life:
             raise RuntimeError("a dead process writes: the simulator kept an old life of this node running")
         self.wait(CALL_S + size_bytes / BYTES_PER_S)
@@ -264,7 +268,7 @@ class SimDisk:
 
 
 def _apply_change(entries: dict[str, _Inode], change: tuple[str, str, str, _Inode | None]) -> None:
-    """On entries that lack what a lost change would have brought, a change does nothing."""
+    """Apply a directory change. It has no effect if it depends on an earlier change that was lost."""
     kind, old, new, inode = change
     if kind == "create" and inode is not None:
         entries[new] = inode

@@ -1,9 +1,9 @@
-"""The links port in virtual time: one network between all nodes, with all that networks do.
+"""The simulated network between all nodes.
 
-A link is what a TCP connection is: dialled, handshaken, in order, closed by a reset or after silence; each of its two directions is a
-`Path` with a delay and a bandwidth. Faults act on paths: loss, duplication and reordering of single messages (worse than TCP, which only
-loses a suffix), delay, and cuts, during which messages are either lost or held back and delivered late. Messages travel as msgpack bytes,
-so that nodes share no objects, tuples arrive as lists, and sizes are real. What is under way to a peer is bounded in bytes, as a socket is.
+A link models a TCP connection: it is dialed, delivers in order, and is closed by a reset or after silence. Each
+direction is a `Path` with a delay, a bandwidth and a limit on bytes in flight. Faults lose, duplicate, reorder or delay
+single messages, which is worse than TCP. During a cut, messages are either lost or delivered afterwards. Messages are
+encoded with msgpack, so nodes share no objects and sizes are realistic.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ import msgpack
 from quorate.consensus.transport.links import Connected, Disconnected, Received
 from tests.simulation.machines.clock import NodeClock, Timeline
 
-MESSAGE_S = 15e-6  # what sending or receiving a message costs a processor
+MESSAGE_S = 15e-6  # CPU time to send or receive a message
 BYTE_S = 4e-9
 FRAME_BYTES_MAX = 1 << 20
-UNDER_WAY_BYTES_MAX = 8 << 20
+IN_FLIGHT_BYTES_MAX = 8 << 20
 DIAL_EVERY_S = 0.5
 DEAD_LINK_S = 3.5
-DUPLICATE_LATE_S = 3.0  # a second copy may come when everybody has moved on
+DUPLICATE_LATE_S = 3.0  # the maximum extra delay of a duplicate
 USUAL_DELAY_S = (0.0003, 0.0012)
 USUAL_BYTES_PER_S = 100e6
 
@@ -33,21 +33,21 @@ Event = Connected | Disconnected | Received
 
 
 class Host(Protocol):
-    """What the network asks of a node."""
+    """The interface that the network needs from a node."""
 
     @property
     def clock(self) -> NodeClock: ...
 
     def reachable(self) -> bool:
-        """Runs and is not paused: it can accept a connection."""
+        """Return whether the node is running and not paused, so that it can accept a connection."""
 
     def arrived(self) -> None:
-        """Something lies in its inbox."""
+        """Notify the node that its inbox has a new event."""
 
 
 @dataclass(slots=True, eq=False)
 class Path:
-    """One direction between two nodes. Numbers are changed by faults and put back by `calm`."""
+    """One direction between two nodes. Faults change its parameters, and `clear_faults` restores them."""
 
     delay_s: tuple[float, float] = USUAL_DELAY_S
     loss: float = 0.0
@@ -58,16 +58,16 @@ class Path:
     holds: bool = False  # a cut keeps messages for later instead of losing them
     free_at_s: float = 0.0
     last_arrival_s: float = 0.0
-    under_way_bytes: int = 0
+    in_flight_bytes: int = 0
     held: list[bytes] = field(default_factory=list)
 
-    def calm(self) -> None:
+    def clear_faults(self) -> None:
         self.delay_s, self.loss, self.duplicate, self.reorder = USUAL_DELAY_S, 0.0, 0.0, False
         self.bytes_per_s = USUAL_BYTES_PER_S
 
 
 class SimLinks:
-    """One life of one node's links."""
+    """The network endpoint of one node process."""
 
     def __init__(self, network: Network, node: str) -> None:
         self._network, self._node = network, node
@@ -89,16 +89,16 @@ class SimLinks:
         self._network.close_link(self._node, peer)
 
     def receive(self, wait_s: float) -> list[Event]:
-        """Never waits: the simulator steps the node again when something comes."""
+        """Return the pending events without waiting. The simulator steps the node again when more arrive."""
         taken, self.inbox = self.inbox, []
-        return [self._network.opened(self._node, peer, item) for item, peer in taken]
+        return [self._network.unpack(self._node, peer, item) for item, peer in taken]
 
     def wake(self) -> None:
         self._network.hosts[self._node].arrived()
 
     def close(self) -> None:
         if not self.closed:
-            self._network.detach(self._node, at_once=True)
+            self._network.detach(self._node, immediately=True)
 
 
 class Network:
@@ -122,8 +122,8 @@ class Network:
         self._links[node] = links
         return links
 
-    def detach(self, node: str, *, at_once: bool) -> None:
-        """The node is gone. `at_once`: its peers hear of it (a killed process), else only after silence (no power)."""
+    def detach(self, node: str, *, immediately: bool) -> None:
+        """Disconnect a node. Its peers notice immediately after a kill, and only after a timeout after a power cut."""
         links = self._links.pop(node, None)
         if links is None:
             return
@@ -131,8 +131,8 @@ class Network:
         for pair in [pair for pair in self._open if node in pair]:
             peer = pair[1] if pair[0] == node else pair[0]
             number = self._open.pop(pair)
-            delay_s = self.rng.uniform(*USUAL_DELAY_S) if at_once else DEAD_LINK_S
-            self.timeline.after(delay_s, lambda peer=peer, number=number: self._hear_of_end(peer, node, number))
+            delay_s = self.rng.uniform(*USUAL_DELAY_S) if immediately else DEAD_LINK_S
+            self.timeline.after(delay_s, lambda peer=peer, number=number: self._notify_disconnected(peer, node, number))
 
     def path(self, sender: str, receiver: str) -> Path:
         found = self.paths.get((sender, receiver))
@@ -151,7 +151,7 @@ class Network:
         path.holds = holds
         self.timeline.after(DEAD_LINK_S, lambda: self._end_if_silent(sender, receiver))
 
-    def mend(self, sender: str, receiver: str) -> None:
+    def reconnect(self, sender: str, receiver: str) -> None:
         path = self.path(sender, receiver)
         path.cuts = max(0, path.cuts - 1)
         if path.cuts == 0:
@@ -161,30 +161,30 @@ class Network:
                 self._depart(sender, receiver, path, data, self.timeline.now_s, number)
 
     def close_link(self, one: str, other: str) -> None:
-        """A reset: both ends hear of it; what was under way is lost."""
+        """Reset a connection. Both ends are notified, and messages in flight are lost."""
         number = self._open.pop(_pair(one, other), None)
         if number is not None:
             for sender, receiver in ((one, other), (other, one)):
                 self.path(sender, receiver).held.clear()
-                self.path(sender, receiver).under_way_bytes = 0
-                self._hear_of_end(receiver, sender, number)
+                self.path(sender, receiver).in_flight_bytes = 0
+                self._notify_disconnected(receiver, sender, number)
 
     def paused(self, node: str, still_paused: Callable[[], bool]) -> None:
-        """A node that says nothing for long loses its links."""
+        """Close the node's links if it is still paused after the timeout."""
 
-        def judge() -> None:
+        def close_if_paused() -> None:
             if still_paused():
                 for pair in [pair for pair in self._open if node in pair]:
                     self.close_link(*pair)
 
-        self.timeline.after(DEAD_LINK_S, judge)
+        self.timeline.after(DEAD_LINK_S, close_if_paused)
 
-    def calm(self) -> None:
+    def clear_faults(self) -> None:
         """All faults of the network end."""
         for (sender, receiver), path in self.paths.items():
-            path.calm()
+            path.clear_faults()
             while path.cuts:
-                self.mend(sender, receiver)
+                self.reconnect(sender, receiver)
 
     # -- messages
 
@@ -197,7 +197,7 @@ class Network:
         if len(data) > FRAME_BYTES_MAX:
             raise AssertionError(f"a {message.get('type')} of {len(data)} bytes: frames end at {FRAME_BYTES_MAX}")
         path = self.path(sender, receiver)
-        if path.under_way_bytes + len(data) > UNDER_WAY_BYTES_MAX:
+        if path.in_flight_bytes + len(data) > IN_FLIGHT_BYTES_MAX:
             return False
         self.watch(sender, receiver, message)
         clock = self.hosts[sender].clock
@@ -205,8 +205,8 @@ class Network:
         self.messages += 1
         self.bytes += len(data)
         if self._open.get(_pair(sender, receiver)) != number:
-            return True  # the peer is gone and this end has not heard of it
-        path.under_way_bytes += len(data)
+            return True  # the peer is gone, but this end does not know yet
+        path.in_flight_bytes += len(data)
         if path.cuts:
             if path.holds:
                 path.held.append(data)
@@ -218,14 +218,14 @@ class Network:
         path.free_at_s = max(now_s, path.free_at_s) + len(data) / path.bytes_per_s
         rng = self.rng
         if path.loss and rng.random() < path.loss:
-            path.under_way_bytes -= len(data)
+            path.in_flight_bytes -= len(data)
             return
         arrival_s = path.free_at_s + rng.uniform(*path.delay_s)
         if not path.reorder:
             arrival_s = path.last_arrival_s = max(arrival_s, path.last_arrival_s + 1e-9)
         self.timeline.at(arrival_s, lambda: self._arrive(sender, receiver, data, number))
         if path.duplicate and rng.random() < path.duplicate:
-            path.under_way_bytes += len(data)
+            path.in_flight_bytes += len(data)
             late_s = rng.uniform(0.0, DUPLICATE_LATE_S) if rng.random() < 0.3 else 0.0
             again_s = max(arrival_s, path.free_at_s + rng.uniform(*path.delay_s)) + late_s
             self.timeline.at(again_s, lambda: self._arrive(sender, receiver, data, number))
@@ -238,11 +238,11 @@ class Network:
         links.inbox.append((data, sender))
         self.hosts[receiver].arrived()
 
-    def opened(self, receiver: str, sender: str, item: Event | bytes) -> Event:
+    def unpack(self, receiver: str, sender: str, item: Event | bytes) -> Event:
         if not isinstance(item, bytes):
             return item
         path = self.path(sender, receiver)
-        path.under_way_bytes = max(0, path.under_way_bytes - len(item))
+        path.in_flight_bytes = max(0, path.in_flight_bytes - len(item))
         self.hosts[receiver].clock.compute(MESSAGE_S + len(item) * BYTE_S)
         return Received(sender, msgpack.unpackb(item, strict_map_key=False))
 
@@ -256,9 +256,9 @@ class Network:
             self._open[_pair(node, peer)] = self._connections
             for one, other in ((node, peer), (peer, node)):
                 path = self.path(one, other)
-                path.under_way_bytes = 0
+                path.in_flight_bytes = 0
                 path.held.clear()
-                self._tell_connected(one, other, self._connections)
+                self._notify_connected(one, other, self._connections)
         pause_s = DIAL_EVERY_S * self.rng.uniform(0.9, 1.1)
         self.timeline.after(pause_s, lambda: self.keep_dialling(links, node, peer))
 
@@ -276,15 +276,15 @@ class Network:
         if self.path(sender, receiver).cuts:
             self.close_link(sender, receiver)
 
-    def _tell_connected(self, node: str, peer: str, number: int) -> None:
+    def _notify_connected(self, node: str, peer: str, number: int) -> None:
         links = self._links[node]
-        if peer in links.connected:  # it had not heard of the former connection's end
+        if peer in links.connected:  # it has not yet noticed that the previous connection closed
             links.inbox.append((Disconnected(peer), peer))
         links.connected[peer] = number
         links.inbox.append((Connected(peer), peer))
         self.hosts[node].arrived()
 
-    def _hear_of_end(self, node: str, peer: str, number: int) -> None:
+    def _notify_disconnected(self, node: str, peer: str, number: int) -> None:
         links = self._links.get(node)
         if links is not None and links.connected.get(peer) == number:
             del links.connected[peer]

@@ -1,8 +1,8 @@
-"""One simulated machine: its disk and clock outlive its processes, each of which is a real `Replica` stepped in virtual time.
+"""A simulated machine that runs a real `Replica` in virtual time. Its disk and clock survive restarts.
 
-A step happens when something arrived or when the timer is due, never while the node still computes: what a step cost (its messages,
-syncs and work) is time during which it hears nothing. The process ends by a crash in the middle of an operation, by a fault from
-outside, or because the replica itself stopped; whether it was allowed to stop is for the judges.
+The replica takes a step when a message arrives or its timer is due, but not while it is busy with the cost of the
+previous step. Each process on the machine is called a life. A life ends with an injected crash or when the replica
+raises; the checkers decide whether a fault justifies the exception.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from tests.simulation.runs.cluster import Cluster
 
 TIMER_S = 0.02
-WAKE_S = 0.0004  # from an arrival to the step that hears it; what comes meanwhile is heard with it
-STEP_S = 40e-6  # what a step costs a processor beside its messages
+WAKE_S = 0.0004  # delay from an arrival to the next step; messages that arrive meanwhile share that step
+STEP_S = 40e-6  # CPU time of a step, apart from its messages
 RETRY_START_S = 0.5
 CLUSTER = "simulation"
 
@@ -53,11 +53,13 @@ class SimNode:
         self.lives = 0
         self.boots = 1  # rises with each power cut
         self.paused = False
-        self.rotted = False  # a bit was turned: it may refuse to start
-        self.rot_is_harmless = False  # what was hit is there twice: it may not
-        self.received = ""  # the newest snapshot that came from another node: no older one leads to the log
-        self.lacks = True  # it may have forgotten what it once acknowledged: new, wiped, or unsynced at a power cut
-        self.failed_io = False  # a fault of its disk may stop it
+        self.rotted = False  # a bit was flipped, so the node may refuse to start
+        self.rot_is_harmless = False  # the damaged data has a second copy, so the node must start
+        self.received = ""  # the newest snapshot received from a peer; older snapshots do not connect to the log
+        self.may_have_lost_entries = (
+            True  # it may have lost acknowledged entries: new, wiped, or unsynced at a power cut
+        )
+        self.failed_io = False  # an I/O fault was injected, so the node may stop
         self.stop_reason: BaseException | None = None
         self.awake_since_s = 0.0
         self.replica: Replica
@@ -69,26 +71,26 @@ class SimNode:
         self._next_step_s = math.inf
         self._inside = False
 
-    # -- life and death
+    # -- starting and stopping
 
     @property
     def up(self) -> bool:
         return self.state is State.UP
 
     def start(self) -> None:
-        """A new process on this machine. A machine whose disk is full tries again later."""
+        """Start a new process on this machine. If the disk is full, try again later."""
         if self.up or self.state in (State.DAMAGED, State.RETIRED):
             return
         self.lives += 1
-        self.state = State.UP  # a crash inside sets it back
+        self.state = State.UP  # a crash during startup resets this
         self.paused = False
         self.stop_reason = None
         self._next_step_s = math.inf
         self._busy_until_s = self.cluster.timeline.now_s
-        self.inside(self._open)
+        self.run_as_node(self._open)
         if self.up:
             self.cluster.note(f"{self.name} starts, life {self.lives}")
-            self.cluster.judges.started(self)
+            self.cluster.checkers.started(self)
             self.wake_at(self._busy_until_s)
 
     def _open(self) -> None:
@@ -121,33 +123,33 @@ class SimNode:
                 if self.paused:
                     self.cluster.timeline.after(0.1, run)
                 else:
-                    self.inside(action, blocks=False)
+                    self.run_as_node(action, blocks=False)
                     self.arrived()
 
         self.cluster.timeline.at(time_s, run)
 
     def crash(self, *, power: bool) -> None:
-        """The process is gone, and with `power` also what was not synced."""
+        """Kill the process. With `power`, also lose unsynced data."""
         if not self.up:
             return
-        if power and self.cluster.plan.interval:  # what it forgets must stay with a minority
-            power = self.cluster.may_lack(self)
-            self.lacks = self.lacks or power
+        if power and self.cluster.plan.interval:  # only a minority may lose acknowledged entries
+            power = self.cluster.may_lose_entries(self)
+            self.may_have_lost_entries = self.may_have_lost_entries or power
             if not power:
-                self.disk.forgive()
+                self.disk.clear_sync_failures()
         self.cluster.note(f"{self.name} {'loses power' if power else 'is killed'}")
         self.state = State.DOWN
         self.boots += power
-        self.cluster.network.detach(self.name, at_once=not power)
+        self.cluster.network.detach(self.name, immediately=not power)
         self.disk.crash(power=power)
-        self.cluster.judges.crashed(self)
+        self.cluster.checkers.crashed(self)
 
     def wipe(self) -> None:
-        """Somebody puts an empty disk into the machine."""
+        """Replace the disk with an empty one."""
         self.crash(power=False)
         self.disk = SimDisk(Random(self.rng.random()), self.clock.wait)
-        self.lacks = True
-        self.cluster.judges.wiped(self)
+        self.may_have_lost_entries = True
+        self.cluster.checkers.wiped(self)
 
     def retire(self) -> None:
         self.crash(power=False)
@@ -167,8 +169,8 @@ class SimNode:
 
     # -- steps
 
-    def inside(self, action: Callable[[], None], *, blocks: bool = True) -> None:
-        """Runs `action` as this node. `blocks`: on the raft thread, which does nothing else meanwhile."""
+    def run_as_node(self, action: Callable[[], None], *, blocks: bool = True) -> None:
+        """Run `action` with this node's clock and handle crashes. If `blocks`, it occupies the Raft thread."""
         cluster = self.cluster
         self.clock.spent_s = max(0.0, self._busy_until_s - cluster.timeline.now_s) if blocks else 0.0
         cluster.current, self._inside = self.clock, True
@@ -187,7 +189,7 @@ class SimNode:
             cluster.current, self._inside = cluster.outside, False
 
     def _stopped(self, error: Exception) -> None:
-        """The replica, or its start, says that it cannot go on."""
+        """Handle an exception from the replica. It is a violation unless an injected fault explains it."""
         cluster = self.cluster
         self.stop_reason = error
         cluster.note(f"{self.name} stops: {type(error).__name__}: {error}")
@@ -196,26 +198,26 @@ class SimNode:
             self.crash(power=False)
             self.state = State.DAMAGED
         elif code in (errno.EIO, errno.ENOSPC) and self.failed_io:
-            # What a failed sync left in memory proves nothing: the machine is started anew.
+            # After a failed sync the page cache cannot be trusted, so reboot the machine.
             self.crash(power=code == errno.EIO)
             cluster.timeline.after(RETRY_START_S, self.start)
         else:
-            cluster.judges.stopped_without_cause(self, error)
+            cluster.checkers.stopped_without_cause(self, error)
 
     def snapshot_received(self) -> None:
-        """The ledger was loaded while the node runs."""
+        """Record the snapshot's name if a running node loaded it, which means that a peer sent it."""
         if self.has_replica():
             self.received = max(name for name in self.disk.names() if name.startswith("snapshot-0"))
 
     def has_replica(self) -> bool:
-        """The present life has come as far as to have one."""
+        """Return whether the current process has finished creating its replica."""
         return self._replica_life == self.lives
 
     def reachable(self) -> bool:
         return self.up and not self.paused
 
     def arrived(self) -> None:
-        """Something lies in its inbox."""
+        """Schedule a step, because the inbox has a new event."""
         if not self._inside:
             self.wake_at(max(self.cluster.timeline.now_s + WAKE_S, self._busy_until_s))
 
@@ -233,13 +235,13 @@ class SimNode:
 
     def step(self) -> None:
         links = self.links
-        heard = bool(links.inbox)
-        self.inside(self._step)
+        had_events = bool(links.inbox)
+        self.run_as_node(self._step)
         self.cluster.stepped(self)
         if self.up:
-            if self.lacks:
-                self.lacks = self.replica.raft.log.must_catch_up
-            pause_s = 0.0 if heard or links.inbox else TIMER_S
+            if self.may_have_lost_entries:
+                self.may_have_lost_entries = self.replica.raft.log.must_catch_up
+            pause_s = 0.0 if had_events or links.inbox else TIMER_S
             self.wake_at(self._busy_until_s + pause_s)
 
     def _step(self) -> None:

@@ -116,7 +116,7 @@ def test_a_full_disk_leaves_a_part_written_and_says_so() -> None:
     assert disk.read("log") == b"123456"
 
 
-def test_after_a_failed_sync_no_later_sync_makes_its_pages_certain() -> None:
+def test_after_a_failed_sync_no_later_sync_makes_its_pages_durable() -> None:
     lost = False
     for seed in SEEDS:
         disk = a_disk_with("log", b"", seed)
@@ -151,9 +151,9 @@ def test_files_of_a_dead_process_cannot_be_written() -> None:
         file.write(b"ghost")
 
 
-def test_a_turned_bit_is_read_and_stays() -> None:
+def test_a_flipped_bit_survives_a_power_cut() -> None:
     disk = a_disk_with("log", b"\x00\x00")
-    disk.turn_a_bit("log", 1, 3)
+    disk.flip_bit("log", 1, 3)
     disk.crash(power=True)
     assert disk.read("log") == b"\x00\x08"
 

@@ -1,4 +1,4 @@
-"""The simulated network does what a network may do, and a calm one does nothing bad."""
+"""Tests of the simulated network: each fault has its effect, and without faults delivery is reliable."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.simulation.machines.clock import NodeClock, Timeline
-from tests.simulation.machines.network import DEAD_LINK_S, DUPLICATE_LATE_S, UNDER_WAY_BYTES_MAX, Network, SimLinks
+from tests.simulation.machines.network import DEAD_LINK_S, DUPLICATE_LATE_S, IN_FLIGHT_BYTES_MAX, Network, SimLinks
 
 pytestmark = pytest.mark.unit
 
@@ -34,10 +34,10 @@ class TwoNodes:
         self.hosts = {name: Host(self.timeline) for name in ("a", "b")}
         self.links: dict[str, SimLinks] = {name: self.network.attach(name, host) for name, host in self.hosts.items()}
         self.links["a"].dial("b")
-        self.pass_s(1.0)
+        self.advance(1.0)
         self.connections = self.seen("a") + self.seen("b")
 
-    def pass_s(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         self.timeline.run_until(self.timeline.now_s + seconds)
 
     def send(self, *numbers: int) -> None:
@@ -45,7 +45,7 @@ class TwoNodes:
             assert self.links["a"].send("b", {"type": "n", "n": number})
 
     def seen(self, node: str) -> list[Any]:
-        """Messages as their numbers, everything else as the name of its class."""
+        """Return the node's new events: the number of each message, and the class name of any other event."""
         return [
             event.message["n"] if hasattr(event, "message") else type(event).__name__
             for event in self.links[node].receive(0.0)
@@ -57,13 +57,13 @@ def two() -> TwoNodes:
     return TwoNodes()
 
 
-def test_both_ends_hear_of_a_new_link(two: TwoNodes) -> None:
+def test_both_ends_are_notified_of_a_new_link(two: TwoNodes) -> None:
     assert two.connections == ["Connected", "Connected"]
 
 
-def test_a_calm_link_delivers_everything_in_order(two: TwoNodes) -> None:
+def test_a_healthy_link_delivers_everything_in_order(two: TwoNodes) -> None:
     two.send(*range(100))
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert two.seen("b") == list(range(100))
 
 
@@ -74,21 +74,21 @@ def test_without_a_link_nothing_is_sent(two: TwoNodes) -> None:
 def test_messages_share_no_objects_and_tuples_arrive_as_lists(two: TwoNodes) -> None:
     entry = (b"x", 1, 1)
     two.links["a"].send("b", {"type": "n", "n": entry})
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert two.seen("b") == [[b"x", 1, 1]]
 
 
 def test_loss_loses_some(two: TwoNodes) -> None:
     two.network.path("a", "b").loss = 0.5
     two.send(*range(100))
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert 20 < len(two.seen("b")) < 80
 
 
 def test_duplicates_arrive_twice(two: TwoNodes) -> None:
     two.network.path("a", "b").duplicate = 1.0
     two.send(1, 2)
-    two.pass_s(1.0 + DUPLICATE_LATE_S)
+    two.advance(1.0 + DUPLICATE_LATE_S)
     assert sorted(two.seen("b")) == [1, 1, 2, 2]
 
 
@@ -96,7 +96,7 @@ def test_reordering_reorders(two: TwoNodes) -> None:
     path = two.network.path("a", "b")
     path.reorder, path.delay_s = True, (0.001, 0.4)
     two.send(*range(100))
-    two.pass_s(1.0)
+    two.advance(1.0)
     seen = two.seen("b")
     assert sorted(seen) == list(range(100)) != seen
 
@@ -104,18 +104,18 @@ def test_reordering_reorders(two: TwoNodes) -> None:
 def test_delay_delays(two: TwoNodes) -> None:
     two.network.path("a", "b").delay_s = (0.4, 0.4)
     two.send(1)
-    two.pass_s(0.39)
+    two.advance(0.39)
     assert two.seen("b") == []
-    two.pass_s(0.02)
+    two.advance(0.02)
     assert two.seen("b") == [1]
 
 
-def test_a_narrow_path_takes_its_time(two: TwoNodes) -> None:
+def test_low_bandwidth_delays_a_large_message(two: TwoNodes) -> None:
     two.network.path("a", "b").bytes_per_s = 10_000
     two.links["a"].send("b", {"type": "n", "n": b"x" * 10_000})
-    two.pass_s(0.9)
+    two.advance(0.9)
     assert two.seen("b") == []
-    two.pass_s(0.2)
+    two.advance(0.2)
     assert two.seen("b") == [b"x" * 10_000]
 
 
@@ -123,7 +123,7 @@ def test_a_one_way_cut_leaves_the_other_way_open(two: TwoNodes) -> None:
     two.network.cut("a", "b", holds=False)
     two.send(1)
     two.links["b"].send("a", {"type": "n", "n": 2})
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert two.seen("b") == []
     assert two.seen("a") == [2]
 
@@ -132,72 +132,72 @@ def test_a_cut_loses_or_holds_what_was_sent_meanwhile(two: TwoNodes) -> None:
     for holds, expected in ((False, []), (True, [1])):
         two.network.cut("a", "b", holds=holds)
         two.send(1)
-        two.pass_s(1.0)
-        two.network.mend("a", "b")
-        two.pass_s(1.0)
+        two.advance(1.0)
+        two.network.reconnect("a", "b")
+        two.advance(1.0)
         assert two.seen("b") == expected
 
 
 def test_a_long_cut_ends_the_link_and_a_mended_one_is_dialled_again(two: TwoNodes) -> None:
     two.network.cut("a", "b", holds=True)
-    two.pass_s(DEAD_LINK_S + 0.1)
+    two.advance(DEAD_LINK_S + 0.1)
     assert two.seen("a") == ["Disconnected"]
     assert two.seen("b") == ["Disconnected"]
-    two.network.mend("a", "b")
-    two.pass_s(1.0)
+    two.network.reconnect("a", "b")
+    two.advance(1.0)
     assert two.seen("a") == ["Connected"]
 
 
-def test_a_reset_loses_what_is_under_way(two: TwoNodes) -> None:
+def test_a_reset_loses_messages_in_flight(two: TwoNodes) -> None:
     two.send(1)
     two.network.close_link("a", "b")
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert two.seen("b") == ["Disconnected", "Connected"]
 
 
-def test_a_killed_process_is_missed_at_once_a_powerless_one_after_silence() -> None:
-    for at_once, expected in ((True, ["Disconnected"]), (False, [])):
+def test_a_kill_is_noticed_immediately_and_a_power_cut_after_a_timeout() -> None:
+    for immediately, expected in ((True, ["Disconnected"]), (False, [])):
         two = TwoNodes()
-        two.network.detach("b", at_once=at_once)
-        two.pass_s(0.1)
+        two.network.detach("b", immediately=immediately)
+        two.advance(0.1)
         assert two.seen("a") == expected
-        assert two.links["a"].send("b", {"type": "n"}) is not at_once
-        two.pass_s(DEAD_LINK_S)
+        assert two.links["a"].send("b", {"type": "n"}) is not immediately
+        two.advance(DEAD_LINK_S)
         assert "Disconnected" in [*expected, *two.seen("a")]
 
 
 def test_a_node_that_came_back_early_ends_its_old_link_first() -> None:
     two = TwoNodes()
-    two.network.detach("b", at_once=False)
+    two.network.detach("b", immediately=False)
     two.links["b"] = two.network.attach("b", two.hosts["b"])
-    two.pass_s(1.0)
+    two.advance(1.0)
     assert two.seen("a") == ["Disconnected", "Connected"]
-    two.pass_s(DEAD_LINK_S)
+    two.advance(DEAD_LINK_S)
     assert two.seen("a") == []
 
 
 def test_a_paused_node_loses_its_links_after_silence(two: TwoNodes) -> None:
     two.network.paused("b", lambda: True)
     two.hosts["b"].runs = False
-    two.pass_s(DEAD_LINK_S + 0.1)
+    two.advance(DEAD_LINK_S + 0.1)
     assert two.seen("a") == ["Disconnected"]
 
 
-def test_what_is_under_way_is_bounded(two: TwoNodes) -> None:
+def test_bytes_in_flight_are_bounded(two: TwoNodes) -> None:
     message = {"type": "n", "n": bytes(1_000_000)}
     sent = 0
     while two.links["a"].send("b", message):
         sent += 1
         assert sent < 100
-    assert sent == UNDER_WAY_BYTES_MAX // 1_000_020
-    two.pass_s(10.0)
+    assert sent == IN_FLIGHT_BYTES_MAX // 1_000_020
+    two.advance(10.0)
     two.seen("b")
     assert two.links["a"].send("b", message)
 
 
 def test_a_forgotten_peer_is_not_dialled_again(two: TwoNodes) -> None:
     two.links["a"].forget("b")
-    two.pass_s(2.0)
+    two.advance(2.0)
     assert two.seen("a") == ["Disconnected"]
 
 
@@ -207,7 +207,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
         path = two.network.path("a", "b")
         path.loss, path.duplicate, path.reorder, path.delay_s = 0.3, 0.3, True, (0.0, 0.4)
         two.send(*range(50))
-        two.pass_s(2.0)
+        two.advance(2.0)
         return two.network.digest, two.seen("b")
 
     assert digest(7) == digest(7) != digest(8)

@@ -1,4 +1,4 @@
-"""The real ledger, with one ear in it: the judges hear of every entry that any node applies."""
+"""The real ledger, instrumented to report every applied entry to the checkers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class WatchedLedger(LedgerMachine):
 
     def apply(self, entry: bytes, term: int) -> Applied:
         applied = super().apply(entry, term)
-        self._node.cluster.judges.applied(self._node, entry, term, applied)
+        self._node.cluster.checkers.applied(self._node, entry, term, applied)
         return applied
 
     def load(self, sections: Iterable[tuple[str, bytes]]) -> None:

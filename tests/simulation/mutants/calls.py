@@ -1,4 +1,4 @@
-"""Mutants of calls and their answers: each function switches one repair off in this process (see `registry.py`)."""
+"""Mutants of ledger calls and their answers. Each function disables one fix in this process; see `registry.py`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def reads_without_the_log() -> None:
     Replica.add = answer  # type: ignore[method-assign]
 
 
-def unknown_is_told_as_refused() -> None:
+def unknown_is_reported_as_refused() -> None:
     group_commit.OutcomeUnknown = lambda text, call_id=None: Refused(text)  # type: ignore[assignment,misc]
 
 
@@ -42,8 +42,8 @@ def repeats_take_effect_again() -> None:
     LedgerMachine._answers = forgetful  # type: ignore[method-assign]
 
 
-def ids_begin_again() -> None:
-    """Each life of a node proposes under the same number, its sequence from 1."""
+def call_ids_are_reused() -> None:
+    """Reuse the same proposer ID after a restart, with sequence numbers starting at 1 again."""
     init = Replica.__init__
 
     def same(self: Any, **parts: Any) -> None:

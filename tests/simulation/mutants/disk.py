@@ -1,4 +1,4 @@
-"""Mutants of what stands between a word and the disk: each function switches one repair off in this process (see `registry.py`)."""
+"""Mutants of durability and storage. Each function disables one fix in this process; see `registry.py`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class _NeverSynced:
         self._file = file
 
     def sync(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._file, name)
@@ -56,7 +56,7 @@ def acks_before_the_flush() -> None:
 
 
 def leader_counts_before_its_disk() -> None:
-    """Entries are flushed only when a follower's answer comes, so that the count comes first."""
+    """Usually delay the leader's flush, so that it counts its own entries before they are on disk."""
     flush = DurableLog.flush
 
     def lazy(self: Any) -> None:
@@ -71,8 +71,8 @@ def leader_counts_before_its_disk() -> None:
 def no_sync_of_the_vote() -> None:
     opened = VoteSlots.__init__
 
-    def init(self: Any, *args: Any, **named: Any) -> None:
-        opened(self, *args, **named)
+    def init(self: Any, *args: Any, **kwargs: Any) -> None:
+        opened(self, *args, **kwargs)
         self._files = [_NeverSynced(file) for file in self._files]
 
     VoteSlots.__init__ = init  # type: ignore[method-assign]
@@ -81,15 +81,15 @@ def no_sync_of_the_vote() -> None:
 def no_sync_of_snapshots() -> None:
     created = TemporaryFile.__init__
 
-    def init(self: Any, *args: Any, **named: Any) -> None:
-        created(self, *args, **named)
+    def init(self: Any, *args: Any, **kwargs: Any) -> None:
+        created(self, *args, **kwargs)
         self._file = _NeverSynced(self._file)
 
     TemporaryFile.__init__ = init  # type: ignore[method-assign]
 
 
 def dump_drops_the_log() -> None:
-    """The library's rule at a start: a log that does not begin with the dump's two entries is thrown away."""
+    """Use pysyncobj's startup rule: discard a log that does not start with the snapshot's last two entries."""
 
     def align(journal: Any, start: Any) -> None:
         if start is not None and (len(journal) < 2 or journal[0] != start.head.before or journal[1] != start.head.last):
@@ -126,7 +126,7 @@ def log_rewritten_in_place() -> None:
 
 
 def stored_commit_index() -> None:
-    """Kept beside the log as soon as it is told, and believed at the next start."""
+    """Store the commit index as soon as it is received, and trust it at the next start."""
 
     def store(self: Any, index: int) -> None:
         self._disk.commit_index = index
@@ -150,7 +150,7 @@ def no_checksums() -> None:
 
 
 def one_vote_slot() -> None:
-    """The second slot keeps what it said at the first start, so a torn first one is an old vote."""
+    """Write only the first vote slot, so that a torn write falls back to the stale second slot."""
 
     def write(self: Any, vote: Any) -> None:
         from quorate.consensus.storage.votes import _encode
@@ -164,8 +164,8 @@ def one_vote_slot() -> None:
 
 
 def chunks_are_not_numbered() -> None:
-    """Each is taken for the next one, and what came of it replaces the snapshot before anybody looks at it."""
-    hear = MessageHandlers._snapshot_chunk
+    """Treat each chunk as the next one, and install the resulting snapshot before validating it."""
+    original = MessageHandlers._snapshot_chunk
 
     def take(self: Any, peer: str, message: dict[str, Any]) -> None:
         if message["data"] and message["index"] > self._library.commit_index:
@@ -173,7 +173,7 @@ def chunks_are_not_numbered() -> None:
                 message["index"], message["snapshot_term"], message["size"], message["sha256"]
             )
             message = {**message, "offset": receiver.offset}
-        hear(self, peer, message)
+        original(self, peer, message)
 
     def finish(self: Any) -> Any:
         index, term, *_ = self.wanted
@@ -186,11 +186,11 @@ def chunks_are_not_numbered() -> None:
 
 
 def a_full_disk_is_overlooked() -> None:
-    """What could not be written is acknowledged all the same."""
+    """Acknowledge entries that could not be written."""
     DurableLog.stand_back = lambda self, full, now: None  # type: ignore[method-assign]
 
 
 def forgetful_nodes_vote() -> None:
-    """An empty or unsynced disk votes like any other."""
+    """Let a node with a wiped or unsynced disk vote like any other."""
     opened = node.open_storage
-    node.open_storage = lambda *args, **named: replace(opened(*args, **named), must_catch_up=False)  # type: ignore[assignment]
+    node.open_storage = lambda *args, **kwargs: replace(opened(*args, **kwargs), must_catch_up=False)  # type: ignore[assignment]

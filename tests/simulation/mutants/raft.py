@@ -1,4 +1,4 @@
-"""Mutants of the log, the elections and the group: each function switches one repair off in this process (see `registry.py`)."""
+"""Mutants of replication, elections and membership. Each function disables one fix; see `registry.py`."""
 
 from __future__ import annotations
 
@@ -15,45 +15,45 @@ from quorate.consensus.raft.replication import MessageNumbers
 
 
 def snapshot_message_commits_own_log() -> None:
-    hear = MessageHandlers._snapshot_chunk
+    original = MessageHandlers._snapshot_chunk
 
     def jump(self: Any, peer: str, message: dict[str, Any]) -> None:
         if message["term"] >= self._library.term:
             self._library.commit_index = max(self._library.commit_index, self._log.end().index)
-        hear(self, peer, message)
+        original(self, peer, message)
 
     MessageHandlers._snapshot_chunk = jump  # type: ignore[method-assign]
 
 
 def cut_without_conflict() -> None:
-    def check(log: Any, **asked: Any) -> Any:
-        verdict = check_append(log, **asked)
-        if isinstance(verdict, Accept) and asked["prev_index"] >= log[0][1] and asked["prev_index"] < log[-1][1]:
+    def check(log: Any, **request: Any) -> Any:
+        result = check_append(log, **request)
+        if isinstance(result, Accept) and request["prev_index"] >= log[0][1] and request["prev_index"] < log[-1][1]:
             return Accept(
-                cut_from=asked["prev_index"] + 1,
-                entries=asked["entries"],
-                next_index=asked["prev_index"] + len(asked["entries"]) + 1,
-                commit_index=min(verdict.commit_index, asked["prev_index"] + len(asked["entries"])),
+                cut_from=request["prev_index"] + 1,
+                entries=request["entries"],
+                next_index=request["prev_index"] + len(request["entries"]) + 1,
+                commit_index=min(result.commit_index, request["prev_index"] + len(request["entries"])),
             )
-        return verdict
+        return result
 
     handlers.check_append = check  # type: ignore[assignment]
 
 
 def acks_of_any_term() -> None:
-    hear = MessageHandlers._acknowledged
+    original = MessageHandlers._acknowledged
 
     def credulous(self: Any, peer: str, message: dict[str, Any]) -> None:
         if message["term"] < self._library.term:
             message = {**message, "term": self._library.term}
-        hear(self, peer, message)
+        original(self, peer, message)
 
     MessageHandlers._acknowledged = credulous  # type: ignore[method-assign]
     MessageNumbers.is_current = lambda self, peer, echo: True  # type: ignore[method-assign]
 
 
 def old_snapshots_are_installed() -> None:
-    hear = MessageHandlers._snapshot_chunk
+    original = MessageHandlers._snapshot_chunk
 
     def install(self: Any, peer: str, message: dict[str, Any]) -> None:
         commit = self._library.commit_index
@@ -71,7 +71,7 @@ def old_snapshots_are_installed() -> None:
             except ValueError:
                 return
         else:
-            hear(self, peer, message)
+            original(self, peer, message)
 
     MessageHandlers._snapshot_chunk = install  # type: ignore[method-assign]
 
@@ -91,17 +91,17 @@ def changes_of_lagging_proposers() -> None:
 
 
 def group_counts_when_applied() -> None:
-    """At a start the group is that of the snapshot, not that of the log's last record."""
+    """At startup, take the membership from the snapshot and ignore later changes in the log."""
     read = binding.group_log
     binding.group_log = lambda journal, founders, start: read([], founders, start)  # type: ignore[assignment,arg-type]
 
 
 def one_entry_back_a_round() -> None:
-    def check(log: Any, **asked: Any) -> Any:
-        verdict = check_append(log, **asked)
-        if isinstance(verdict, Mismatch) and asked["prev_index"] <= log[-1][1]:
-            return Mismatch(next_index=max(asked["prev_index"], asked["commit_index"] + 1))
-        return verdict
+    def check(log: Any, **request: Any) -> Any:
+        result = check_append(log, **request)
+        if isinstance(result, Mismatch) and request["prev_index"] <= log[-1][1]:
+            return Mismatch(next_index=max(request["prev_index"], request["commit_index"] + 1))
+        return result
 
     def always(self: Any, peer: str, echo: int) -> bool:
         self._on_their_way.pop(peer, None)
@@ -121,26 +121,26 @@ def votes_not_voters() -> None:
     Campaigns.count_vote = count_again  # type: ignore[method-assign]
 
 
-def stale_leaders_are_not_told() -> None:
-    """As the library: an older term is ignored in silence, and a leader lets go after 30 s without a majority."""
-    hears = MessageHandlers._follows
+def stale_leaders_are_not_notified() -> None:
+    """Behave like pysyncobj: ignore older terms silently, and step down only after 30 s without a quorum."""
+    follows = MessageHandlers._follows
 
     def silent(self: Any, peer: str, term: int) -> bool:
-        return term >= self._library.term and hears(self, peer, term)
+        return term >= self._library.term and follows(self, peer, term)
 
-    def hear(self: Any, peer: str, message: Any) -> None:
+    def drop_newer_terms(self: Any, peer: str, message: Any) -> None:
         answers = ("newer_term", "next_node_idx", "snapshot_ack", "pre_vote_answer")
         if message.get("type") not in answers or message["term"] <= self._library.term:
-            heard(self, peer, message)
+            original_handle(self, peer, message)
 
-    heard = MessageHandlers.handle
+    original_handle = MessageHandlers.handle
     init = RaftNode.__init__
 
-    def patient(self: Any, *args: Any, **named: Any) -> None:
-        init(self, *args, **named)
+    def patient(self: Any, *args: Any, **kwargs: Any) -> None:
+        init(self, *args, **kwargs)
         self.library.node.conf.leaderFallbackTimeout = 30.0
 
-    MessageHandlers._follows, MessageHandlers.handle = silent, hear  # type: ignore[method-assign]
+    MessageHandlers._follows, MessageHandlers.handle = silent, drop_newer_terms  # type: ignore[method-assign]
     RaftNode.__init__ = patient  # type: ignore[method-assign]
 
 

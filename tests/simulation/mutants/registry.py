@@ -1,8 +1,8 @@
-"""Repairs switched off, one by one, in the process that runs the seeds: the simulator must notice each (`--mutant NAME`).
+"""The mutants of the simulation. Each disables one fix, and the checkers must detect that (`--mutant NAME`).
 
-The names are the IDs in docs/develop/consensus.md, "Defects in pysyncobj and their fixes"; a trailing letter marks a variant. A mutant puts
-the library's behaviour, or the naive one, in the place of a repair. It lives in the tests only: the product has no switch.
-What no seed can show, because it lives in sockets, real files or pickles, is held by directed tests and not listed here.
+The names are the IDs in docs/develop/consensus.md, "Defects in pysyncobj and their fixes"; a trailing letter marks a
+variant. A mutant monkeypatches in pysyncobj's behavior or a naive one. Fixes that involve sockets, real files or
+pickles cannot be simulated and have their own tests.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Mutant:
 
 
 def switch_off(name: str | None) -> None:
-    """In this process, for good: a process runs seeds of one mutant only."""
+    """Apply a mutant to this process. This cannot be undone, so a process runs only one mutant."""
     if name is not None and name not in _OFF:
         _OFF.add(name)
         MUTANTS[name].switch_off()
@@ -42,7 +42,7 @@ MUTANTS = {
     "A7c": Mutant("a change of the group is repeated after another one", calls.overtaken_changes_are_repeated),
     "A7d": Mutant("a change counts that was sent before the last one", raft.changes_of_lagging_proposers),
     "A8": Mutant("votes are counted, not voters", raft.votes_not_voters),
-    "A9": Mutant("a stale leader is not told, and waits 30 s", raft.stale_leaders_are_not_told),
+    "A9": Mutant("a stale leader is not told, and waits 30 s", raft.stale_leaders_are_not_notified),
     "A10": Mutant("no pre-vote", raft.no_pre_vote),
     "A11": Mutant("a barrier is answered without the log", calls.reads_without_the_log),
     "B1": Mutant("the log is not synced", disk.no_sync_of_the_log),
@@ -59,9 +59,9 @@ MUTANTS = {
     "B10": Mutant("a node that may have forgotten what it acknowledged votes all the same", disk.forgetful_nodes_vote),
     "B11": Mutant("a node does not record that it follows a leader", raft.following_is_no_vote),
     "C1": Mutant("nothing is proposed again", calls.nothing_is_proposed_again),
-    "C2": Mutant("an unknown outcome is told as refused", calls.unknown_is_told_as_refused),
+    "C2": Mutant("an unknown outcome is told as refused", calls.unknown_is_reported_as_refused),
     "C2b": Mutant("the ledger drops no duplicates", calls.repeats_take_effect_again),
-    "C3": Mutant("ids begin again with each life", calls.ids_begin_again),
+    "C3": Mutant("ids begin again with each life", calls.call_ids_are_reused),
     "C5": Mutant("no deadlines", calls.no_deadlines),
     "C6": Mutant("a call is proposed after its deadline", calls.deadlines_are_seen_after_proposing),
     "D2": Mutant("a command that is refused raises", calls.a_refusal_raises),

@@ -1,8 +1,8 @@
-"""A whole cluster in one thread: timeline, network, machines, clients, faults and judges, all from one plan.
+"""A simulated cluster in one thread: timeline, network, nodes, clients, faults and checkers, built from a `Plan`.
 
-`Cluster.run` plays the plan for its minute, then lets every fault end, starts what can start, and asks every member of the group a
-question: within ten election timeouts, and a little more for a snapshot to travel, each must answer, each call must have ended, and
-all replicas must be equal.
+`Cluster.run` runs the plan and then heals the cluster: it ends all faults, restarts the nodes and sends each member a
+probe. Within ten election timeouts, plus time for a snapshot transfer, every member must answer, every call must have
+ended, and the replicas must agree.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.storage.journal import SyncMode
-from tests.simulation.checkers.combined import Judges, Violation
+from tests.simulation.checkers.combined import Checkers, Violation
 from tests.simulation.machines.clock import NodeClock, Timeline
 from tests.simulation.machines.network import Network
 from tests.simulation.machines.node import SimNode, State
@@ -58,13 +58,13 @@ class Cluster:
             name: SimNode(self, name, self.founders, joining=False) for name in self.founders
         }
         self.spares = [f"n{plan.nodes + number}:7000" for number in range(SPARE_NODES)]
-        self.judges = Judges(self)
-        self.network.watch = self.judges.sent
+        self.checkers = Checkers(self)
+        self.network.watch = self.checkers.sent
         self.injector = Injector(self)
         self.workload = Workload(self)
 
     def run(self, *, run_s: float = RUN_S) -> None:
-        """Raises `Violation`."""
+        """Run the plan and heal the cluster. Raises `Violation`."""
         for node in self.nodes.values():
             node.start()
         for fault in self.plan.faults:
@@ -81,32 +81,32 @@ class Cluster:
             node.start()
         deadline_s = self.timeline.now_s + HEAL_S + TRANSFER_S
         probes = [self.workload.probe(node) for node in self.live() if node.name in self.group()]
-        while self.timeline.now_s < deadline_s and not self.judges.is_healed(probes):
+        while self.timeline.now_s < deadline_s and not self.checkers.is_healed(probes):
             self.timeline.run_until(min(deadline_s, self.timeline.now_s + 0.5))
-        self.judges.healed(probes)
+        self.checkers.healed(probes)
 
-    # -- what parts of the simulation ask
+    # -- used by the other parts of the simulation
 
     def live(self) -> list[SimNode]:
         return [node for node in self.nodes.values() if node.up]
 
     def leader(self) -> SimNode | None:
-        """The one of the highest term, if several believe that they lead."""
+        """Return the leader with the highest term, if there is any leader."""
         leaders = [node for node in self.live() if node.replica.raft.library.is_leader()]
         return max(leaders, key=lambda node: node.replica.raft.library.term, default=None)
 
     def group(self) -> tuple[str, ...]:
-        """As the most advanced live node knows it."""
+        """Return the members according to the live node with the highest commit index."""
         nodes = self.live() or list(self.nodes.values())
         known = [node.replica.raft for node in nodes if node.state is not State.NEW and hasattr(node, "replica")]
         return max(known, key=lambda raft: raft.library.commit_index).library.members if known else self.founders
 
-    def may_lack(self, node: SimNode) -> bool:
-        """`node` may forget what it has acknowledged: with all others that may have, it is a minority of every group."""
+    def may_lose_entries(self, node: SimNode) -> bool:
+        """Return whether a quorum of every known group would keep its data if `node` lost acknowledged entries."""
         known = {other.replica.raft.library.members for other in self.nodes.values() if other.has_replica()}
         concerned = [group for group in known if node.name in group]
         for group in concerned:
-            lacking = [name for name in group if self.nodes[name].lacks or self.nodes[name].rotted]
+            lacking = [name for name in group if self.nodes[name].may_have_lost_entries or self.nodes[name].rotted]
             if len({*lacking, node.name}) > (len(group) - 1) // 2:
                 return False
         return bool(concerned)
@@ -124,7 +124,7 @@ class Cluster:
         )
 
     def monotonic(self) -> float:
-        """The clock of whichever node runs now: the library has one clock for all nodes of a process."""
+        """Return the time of the node that is running. pysyncobj has only one clock per process."""
         return self.current.monotonic()
 
     def restart_after_s(self, node: SimNode) -> float:
@@ -136,7 +136,7 @@ class Cluster:
             struct.pack("<dI", self.timeline.now_s, self.network.digest) + node.name.encode(), self.digest
         )
         if node.up:
-            self.judges.stepped(node)
+            self.checkers.stepped(node)
 
     def note(self, text: str) -> None:
         if self._traces:

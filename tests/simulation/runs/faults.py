@@ -1,8 +1,7 @@
-"""What goes wrong in a run, drawn from its seed before the run begins.
+"""The fault plan of a simulation run, drawn from its seed before the run starts.
 
-A plan is a list of timed faults and nothing else decides what the world does to the cluster, so a failing run is shrunk by leaving faults
-out of the list. Each seed switches a random half of the kinds off: a run with everything at once hides what two kinds do together.
-How a fault is done, and undone, is in `injector.py`.
+The plan lists every fault, so a failing run can be shrunk by removing entries. Each seed enables a random half of the
+fault kinds, because enabling all would hide the interactions of a few. `injector.py` applies the faults.
 """
 
 from __future__ import annotations
@@ -14,9 +13,9 @@ from random import Random
 
 RUN_S = 60.0
 MEAN_GAP_S = 1.2
-QUIET_START_S = 1.5  # a first leader, so that faults have something to hit
+QUIET_START_S = 1.5  # time to elect a leader before the first fault
 INTERVAL_SHARE = 0.2
-LEADER = -1  # in the place of a node: whoever leads when the fault begins
+LEADER = -1  # as a fault's node: the leader at the time the fault starts
 
 
 class Kind(enum.Enum):
@@ -28,7 +27,7 @@ class Kind(enum.Enum):
     CUT = "cut"  # one link, both ways
     ONE_WAY_CUT = "one-way cut"
     ISOLATE = "isolate"  # one node from all
-    DEAF = "deaf"  # one node hears nobody but is heard
+    DEAF = "deaf"  # one node can send but not receive
     SPLIT = "split"  # two halves
     CHAIN = "chain"  # each node reaches its neighbours only
     RESET = "reset"
@@ -78,7 +77,11 @@ USUALLY_LASTS_S = (0.2, 8.0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
-    """`node` and `other` count nodes from 0 (modulo what there is) or say LEADER. `amount` lies in 0..1: each kind scales it."""
+    """One timed fault.
+
+    `node` and `other` are node indexes, modulo the cluster size; `node` may also be LEADER. `amount`, from 0 to 1, is
+    the intensity, and `choice` selects a variant. Each kind interprets them in its own way.
+    """
 
     at_s: float
     lasts_s: float
@@ -98,7 +101,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """All that a seed decides before its run, but for the random numbers that nodes, network and disks draw on the way."""
+    """The configuration and faults of one run. Nodes, network and disks draw further random numbers as they run."""
 
     seed: int
     nodes: int
@@ -107,7 +110,7 @@ class Plan:
     usual_delay_s: tuple[float, float]
     snapshot_entries: int
     segment_bytes: int
-    chunk_bytes: int  # of a snapshot on its way: small ones, so that a small snapshot takes several
+    chunk_bytes: int  # snapshot chunk size; small, so that even a small snapshot needs several chunks
     interval: bool  # all nodes run with `--sync interval`
     kinds: tuple[Kind, ...]
     faults: tuple[Fault, ...]
@@ -116,7 +119,7 @@ class Plan:
 def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
     rng = Random(f"{seed}/plan")
     kinds = tuple(kind for kind in Kind if rng.random() < 0.5) or (Kind.KILL,)
-    if Kind.REMOVE_NODE in kinds and rng.random() < 0.5:  # where disks get lost few removals are possible
+    if Kind.REMOVE_NODE in kinds and rng.random() < 0.5:  # runs that lose disks allow few removals
         kinds = tuple(kind for kind in kinds if kind not in (Kind.BIT_ROT, Kind.WIPE))
     nodes = rng.choice((3, 3, 3, 5, 5))
     weights = [WEIGHTS.get(kind, 1.0) for kind in kinds]

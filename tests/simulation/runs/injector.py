@@ -1,7 +1,7 @@
-"""Does to the cluster what the plan's faults say, and undoes each at its end.
+"""Applies the faults of a plan to the simulated cluster, and reverts each when it ends.
 
-A fault that has no meaning at its moment (a crash of a node that is down, a removal that would leave no majority) does nothing: the plan
-stays a plain list, so that any fault can be left out of it. What can never be repaired, a damaged disk, is kept to a minority.
+A fault that makes no sense when it is due, such as crashing a node that is down, is skipped. Any fault can therefore be
+removed from a plan. Permanent disk damage is limited to a minority of the nodes.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LEADER_MISSED_S = 2.5  # longer than an election
 class Injector:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._running: dict[int, Callable[[], None]] = {}  # number of the fault -> how it ends
+        self._running: dict[int, Callable[[], None]] = {}  # fault number -> function that ends it
         self._started = 0
         self._over = False
         self.restart_after_s: dict[str, float] = {}  # of nodes that will crash inside an operation
@@ -34,18 +34,18 @@ class Injector:
     def schedule(self, fault: Fault) -> None:
         self._cluster.timeline.at(fault.at_s, lambda: self._begin(fault))
 
-    def calm(self, sender: str, receiver: str) -> None:
+    def clear_faults(self, sender: str, receiver: str) -> None:
         path = self._cluster.network.path(sender, receiver)
-        path.calm()
+        path.clear_faults()
         path.delay_s = self._usual_delay_s
 
     def end_all(self) -> None:
-        """Healing: also what has no end of its own."""
+        """End all faults, including those without a duration."""
         self._over = True
         for number in list(self._running):
             self._running.pop(number)()
         cluster = self._cluster
-        cluster.network.calm()
+        cluster.network.clear_faults()
         for node in cluster.nodes.values():
             node.resume()
             node.clock.slowness = 1.0
@@ -61,7 +61,7 @@ class Injector:
         if node is None:
             return
         self._cluster.note(f"fault {fault} hits {node.name}")
-        end = self._do(fault, node)
+        end = self._apply(fault, node)
         if end is not None:
             self._started += 1
             number = self._started
@@ -84,8 +84,8 @@ class Injector:
         names = [name for name in sorted(self._cluster.nodes) if name != node.name]
         return names[fault.other % len(names)]
 
-    def _do(self, fault: Fault, node: SimNode) -> Callable[[], None] | None:
-        """Begins it; the answer ends it."""
+    def _apply(self, fault: Fault, node: SimNode) -> Callable[[], None] | None:
+        """Start a fault. Return the function that ends it, if it needs one."""
         cluster, network = self._cluster, self._cluster.network
         names = sorted(cluster.nodes)
         others = [name for name in names if name != node.name]
@@ -106,8 +106,8 @@ class Injector:
             case Kind.ONE_WAY_CUT:
                 return self._cut([(node.name, self._other(fault, node))], holds=fault.choice)
             case Kind.ISOLATE:
-                ways = [(node.name, name) for name in others] + [(name, node.name) for name in others]
-                return self._cut(ways, holds=fault.choice)
+                directions = [(node.name, name) for name in others] + [(name, node.name) for name in others]
+                return self._cut(directions, holds=fault.choice)
             case Kind.DEAF:
                 return self._cut([(name, node.name) for name in others], holds=fault.choice)
             case Kind.SPLIT:
@@ -119,9 +119,9 @@ class Injector:
                 return self._cut(
                     [
                         (a, b)
-                        for place, a in enumerate(names)
-                        for other_place, b in enumerate(names)
-                        if abs(place - other_place) > 1
+                        for position, a in enumerate(names)
+                        for other_position, b in enumerate(names)
+                        if abs(position - other_position) > 1
                     ],
                     holds=fault.choice,
                 )
@@ -161,7 +161,7 @@ class Injector:
             case Kind.BIT_ROT:
                 return self._rot(fault, node)
             case Kind.WIPE:
-                if not cluster.may_lack(node):
+                if not cluster.may_lose_entries(node):
                     return None
                 leader = cluster.leader()
                 node.wipe()
@@ -178,35 +178,35 @@ class Injector:
                 return None
             case Kind.REMOVE_NODE:
                 if fault.choice and not self._disks_get_lost():
-                    return self._remove_two_at_a_lonely_leader()
+                    return self._remove_two_at_isolated_leader()
                 self._remove(node)
                 return None
             case _:
                 assert_never(fault.kind)
 
     def _disturb(self, fault: Fault, node: SimNode, **changes: object) -> Callable[[], None]:
-        """On all paths of a node, or, as `choice` says, of the whole network."""
+        """Change the parameters of the node's paths, or of all paths if `fault.choice` is set."""
         names = sorted(self._cluster.nodes)
-        ways = [(a, b) for a in names for b in names if a != b and (fault.choice or node.name in (a, b))]
-        for sender, receiver in ways:
+        directions = [(a, b) for a in names for b in names if a != b and (fault.choice or node.name in (a, b))]
+        for sender, receiver in directions:
             path = self._cluster.network.path(sender, receiver)
             for name, value in changes.items():
                 setattr(path, name, value)
 
         def end() -> None:
-            for sender, receiver in ways:
-                self.calm(sender, receiver)
+            for sender, receiver in directions:
+                self.clear_faults(sender, receiver)
 
         return end
 
-    def _cut(self, ways: list[tuple[str, str]], *, holds: bool) -> Callable[[], None]:
+    def _cut(self, directions: list[tuple[str, str]], *, holds: bool) -> Callable[[], None]:
         network = self._cluster.network
-        for sender, receiver in ways:
+        for sender, receiver in directions:
             network.cut(sender, receiver, holds=holds)
 
         def end() -> None:
-            for sender, receiver in ways:
-                network.mend(sender, receiver)
+            for sender, receiver in directions:
+                network.reconnect(sender, receiver)
 
         return end
 
@@ -221,9 +221,9 @@ class Injector:
         return end
 
     def _rot(self, fault: Fault, node: SimNode) -> Callable[[], None] | None:
-        """One bit of one file turns while the process is down; at most once a machine, and in a minority of them."""
+        """Kill the node and flip one bit of one file. This happens at most once per node, and only to a minority."""
         cluster = self._cluster
-        if not node.up or node.rotted or not cluster.may_lack(node):
+        if not node.up or node.rotted or not cluster.may_lose_entries(node):
             return None
         node.rotted = True
         synced_bytes = node.storage.journal._synced_bytes
@@ -234,9 +234,9 @@ class Injector:
         if cluster.plan.interval and name == max(
             (known for known in names if known.startswith("journal-")), default=""
         ):
-            size = min(size, synced_bytes)  # what was only written is in memory, where disks do not rot
+            size = min(size, synced_bytes)  # unsynced data is still in memory, so it cannot rot
         offset = int(fault.amount * size)
-        node.disk.turn_a_bit(name, offset, fault.other % 8)
+        node.disk.flip_bit(name, offset, fault.other % 8)
         snapshots = [known for known in names if known.startswith("snapshot-0")]
         spare = name in snapshots and len(snapshots) > 1 and name != node.received
         node.rot_is_harmless = spare or name.startswith("vote.")
@@ -252,12 +252,12 @@ class Injector:
         if node is not None:
             node.start()
             for other in sorted(cluster.nodes):
-                for way in ((node.name, other), (other, node.name)):
-                    self.calm(*way)
+                for direction in ((node.name, other), (other, node.name)):
+                    self.clear_faults(*direction)
             cluster.workload.change_group(lambda group: tuple(sorted({*group, node.name})))
 
     def _remove(self, node: SimNode) -> None:
-        """In a run where disks are lost only a damaged node, so that a majority of sound ones always remains."""
+        """Remove a node. In a run that loses disks, remove only a damaged one, so that a healthy quorum remains."""
         cluster = self._cluster
         group = cluster.group()
         name = node.name
@@ -269,16 +269,16 @@ class Injector:
                 lambda group: tuple(other for other in group if other != name) if len(group) > 2 else group
             )
 
-    def _remove_two_at_a_lonely_leader(self) -> Callable[[], None] | None:
-        """An operator in a hurry: two changes, one right after the other, at a leader that reaches nobody."""
+    def _remove_two_at_isolated_leader(self) -> Callable[[], None] | None:
+        """Isolate the leader and send it two removals in quick succession."""
         cluster = self._cluster
         leader = cluster.leader()
         group = cluster.group()
         if leader is None or leader.paused or leader.name not in group or len(group) < 3:
             return None
         others = [name for name in group if name != leader.name]
-        ways = [(leader.name, name) for name in others] + [(name, leader.name) for name in others]
-        end = self._cut(ways, holds=False)
+        directions = [(leader.name, name) for name in others] + [(name, leader.name) for name in others]
+        end = self._cut(directions, holds=False)
         for number in (0, 1):
             before = tuple(name for name in group if name not in others[:number])
             after = tuple(name for name in group if name not in others[: number + 1])
@@ -291,6 +291,6 @@ class Injector:
             self._cluster.workload.call(leader, "change group", change, CHANGE_S)
 
     def _disks_get_lost(self) -> bool:
-        """In such a run every removal but that of a damaged node could cost the majority."""
+        """Return whether this run may lose disks, in which case removing a healthy node could cost the quorum."""
         plan = self._cluster.plan
         return plan.interval or bool({Kind.BIT_ROT, Kind.WIPE} & set(plan.kinds))

@@ -1,4 +1,4 @@
-"""Many seeds over a few processes. A process is replaced now and then, so that memory stays flat over thousands of runs."""
+"""Runs many seeds in a process pool. Processes are replaced periodically to keep memory use bounded."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from collections.abc import Iterator, Sequence
 from tests.simulation.runs.faults import draw_plan
 from tests.simulation.runs.run import Result, run_plan
 
-RUNS_A_PROCESS = 50
+RUNS_PER_PROCESS = 50
 
 
 def fresh_seeds(text: str, count: int) -> list[int]:
-    """Others for each commit, the same for everybody who tests it."""
+    """Derive `count` seeds from a text, usually a commit ID, so that each commit tests new but repeatable seeds."""
     digests = (hashlib.sha256(f"{text}/{number}".encode()).digest() for number in range(count))
     return [int.from_bytes(digest[:5], "big") for digest in digests]
 
 
-def run_many(seeds: Sequence[int], *, mutant: str | None, jobs: int, apart: bool = False) -> Iterator[Result]:
-    """In the order in which they end. `apart`: never in this process (a mutant stays in the process that ran it)."""
+def run_many(seeds: Sequence[int], *, mutant: str | None, jobs: int, isolated: bool = False) -> Iterator[Result]:
+    """Yield results in completion order. `isolated` forces a subprocess, since a mutant cannot be undone."""
     work = [(seed, mutant) for seed in seeds]
     jobs = min(jobs, len(work))
-    if jobs <= 1 and not apart:
+    if jobs <= 1 and not isolated:
         yield from map(_run, work)
         return
-    with multiprocessing.get_context("spawn").Pool(jobs, maxtasksperchild=RUNS_A_PROCESS) as pool:
+    with multiprocessing.get_context("spawn").Pool(jobs, maxtasksperchild=RUNS_PER_PROCESS) as pool:
         yield from pool.imap_unordered(_run, work)
 
 

@@ -1,4 +1,4 @@
-"""One seed, one run, one result; and the same run with faults left out, to find the few that matter."""
+"""Runs one seed, plan or scenario, and shrinks a failing plan to the faults that matter."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from tests.simulation.checkers.raft import Violation
-from tests.simulation.directed import plan_of, tell
+from tests.simulation.directed import plan_of, play_scenario
 from tests.simulation.mutants.registry import switch_off
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Fault, Plan, draw_plan
@@ -22,7 +22,7 @@ SHRINK_RUNS_MAX = 200
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """`invariant` is None for a clean run. `digest` stands for every step and message of it."""
+    """The result of a run. `invariant` is the violated one, or None. `digest` hashes every step and message."""
 
     seed: int
     invariant: str | None
@@ -34,7 +34,7 @@ class Result:
     effects: int
     terms: int
     cpu_s: float
-    heard: dict[str, int] = field(default_factory=dict)
+    outcome_counts: dict[str, int] = field(default_factory=dict)
     trace: tuple[str, ...] = ()
 
     @property
@@ -46,18 +46,18 @@ def run_seed(seed: int, *, mutant: str | None = None, trace: bool = False) -> Re
     return run_plan(draw_plan(seed), mutant=mutant, trace=trace)
 
 
-def run_story(name: str, *, mutant: str | None = None, trace: bool = False) -> Result:
-    return run_plan(plan_of(name), mutant=mutant, trace=trace, play=functools.partial(tell, name))
+def run_scenario(name: str, *, mutant: str | None = None, trace: bool = False) -> Result:
+    return run_plan(plan_of(name), mutant=mutant, trace=trace, play=functools.partial(play_scenario, name))
 
 
 def run_plan(
     plan: Plan, *, mutant: str | None = None, trace: bool = False, play: Callable[[Cluster], None] = Cluster.run
 ) -> Result:
-    random.seed(plan.seed)  # the library draws its election timeouts from the global one
+    random.seed(plan.seed)  # pysyncobj draws its election timeouts from the global generator
     logging.disable(logging.CRITICAL)
     started = time.process_time()
     invariant, why = None, ""
-    gc.collect()  # the cycles of the run before
+    gc.collect()  # free the reference cycles of the previous run
     gc.disable()  # a run is short
     switch_off(mutant)
     cluster = Cluster(plan, trace=trace)
@@ -70,9 +70,9 @@ def run_plan(
     finally:
         gc.enable()
         logging.disable(logging.NOTSET)
-    heard: dict[str, int] = {}
-    for (_, outcome), count in cluster.workload.heard.items():
-        heard[outcome.value] = heard.get(outcome.value, 0) + count
+    outcome_counts: dict[str, int] = {}
+    for (_, outcome), count in cluster.workload.outcome_counts.items():
+        outcome_counts[outcome.value] = outcome_counts.get(outcome.value, 0) + count
     return Result(
         seed=plan.seed,
         invariant=invariant,
@@ -81,18 +81,18 @@ def run_plan(
         at_s=cluster.timeline.now_s,
         steps=cluster.steps,
         messages=cluster.network.messages,
-        effects=cluster.judges.effects,
-        terms=cluster.judges.old_leaders.newest_term,
+        effects=cluster.checkers.effects,
+        terms=cluster.checkers.old_leaders.newest_term,
         cpu_s=time.process_time() - started,
-        heard=heard,
+        outcome_counts=outcome_counts,
         trace=tuple(cluster.trace),
     )
 
 
 def shrink(
-    plan: Plan, *, mutant: str | None = None, tell: Callable[[str], None] = lambda _: None
+    plan: Plan, *, mutant: str | None = None, report: Callable[[str], None] = lambda _: None
 ) -> tuple[Plan, Result]:
-    """Leaves out faults, halves first and then single ones, while the same invariant breaks."""
+    """Remove faults, in ever smaller groups, for as long as the same invariant still fails."""
     result = run_plan(plan, mutant=mutant)
     if result.clean:
         return plan, result
@@ -106,7 +106,7 @@ def shrink(
             runs += 1
             if tried.invariant == result.invariant:
                 faults, result, removed = fewer, tried, True
-                tell(f"{len(faults)} faults still break {result.invariant}")
+                report(f"{len(faults)} faults still break {result.invariant}")
             else:
                 start += size
         size = size // 2 if not removed or size > 1 else size

@@ -1,8 +1,8 @@
-"""Clients: what they ask of the cluster, drawn from the seed, and what they heard.
+"""Simulated clients that make random ledger calls and record the outcomes.
 
-A client lives on one node and has one call open at a time, as a thread would. Clients share what the cluster has told them (keys that
-were handed out, attempts that may run), so they meet at the same keys: claims of what another holds, marks that come late, records
-whose attempt is over. An unknown call is sometimes repeated under its id.
+A client uses one node and has one call open at a time. Clients share the keys and claims that they have received, so
+their calls conflict: claims of held keys, late marks and stale attempts. A call with an unknown outcome is sometimes
+repeated under the same call ID.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.consensus.errors import ConsensusError, OutcomeUnknown
 from quorate.consensus.ledger.claim import ClaimKind, Decision
 from quorate.consensus.operations import ClaimAnswer, Operation
 from quorate.consensus.replica.group_commit import Call
-from tests.simulation.checkers.calls import Heard, Record
+from tests.simulation.checkers.calls import CallOutcome, CallRecord
 from tests.simulation.machines.tally import NOTE
 
 if TYPE_CHECKING:
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 
 PROBE_S = 20.0
 DEADLINES_S = (0.5, 2.0, 5.0)
-KEYS_KEPT = 60  # few, so that clients meet
+KEYS_KEPT = 60  # few, so that clients conflict
 GROUP_CHANGE_TRIES = 20
 PADDING_BYTES = (0, 0, 0, 20, 300, 3000, 20000)
 
 
 RUNS_KEPT = 30
-WHAT = {  # and how often
+CALL_WEIGHTS = {  # relative frequencies
     "tally": 30,
     "claim": 25,
     "execute claimed": 12,
@@ -47,17 +47,17 @@ WHAT = {  # and how often
     "doubt": 2,
     "resolve": 1,
 }
-Run = tuple[int, int]  # (key, attempt): somebody may run it
+Run = tuple[int, int]  # (key, attempt) of a granted claim
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
-    """`learn` hears the answer of a committed call."""
+class Request:
+    """A call to make. `on_commit` receives its answer if it is committed."""
 
     what: str
     operation: Operation[Any]
     number: int = 0
-    learn: Callable[[Any], None] = lambda _: None
+    on_commit: Callable[[Any], None] = lambda _: None
 
 
 class Workload:
@@ -66,7 +66,7 @@ class Workload:
         self._rng = Random(f"{cluster.plan.seed}/clients")
         self._stopped = False
         self.records = 0
-        self.heard: dict[tuple[str, Heard], int] = {}
+        self.outcome_counts: dict[tuple[str, CallOutcome], int] = {}
         self._numbers = 0
         self._keys: list[int] = []
         self._runs: list[Run] = []
@@ -81,14 +81,14 @@ class Workload:
     def stop(self) -> None:
         self._stopped = True
 
-    def probe(self, node: SimNode) -> Record:
-        """A question that a healed cluster answers."""
+    def probe(self, node: SimNode) -> CallRecord:
+        """Start a call that a healed cluster must answer."""
         return self.call(node, "barrier", operations.barrier(), PROBE_S)
 
     def change_group(
         self, change: Callable[[tuple[str, ...]], tuple[str, ...]], tries: int = GROUP_CHANGE_TRIES
     ) -> None:
-        """An operator's command, tried again for a while: the leader refuses it while another change is open."""
+        """Change the membership, with retries, since the leader refuses while another change is pending."""
         cluster = self._cluster
         before = cluster.group()
         after = change(before)
@@ -96,7 +96,7 @@ class Workload:
         if before == after or self._stopped or tries == 0:
             return
 
-        def again(record: Record) -> None:
+        def again(record: CallRecord) -> None:
             cluster.timeline.after(0.5, lambda: self.change_group(change, tries - 1))
 
         if leader is None or leader.paused:
@@ -112,20 +112,25 @@ class Workload:
         timeout_s: float,
         *,
         number: int = 0,
-        then: Callable[[Record], None] | None = None,
-    ) -> Record:
-        """At a node that runs. `then` hears of the end, also of the death of the process, but later in both cases."""
+        then: Callable[[CallRecord], None] | None = None,
+    ) -> CallRecord:
+        """Start a call on a running node. `then` is scheduled when the call ends or the node crashes."""
         record, call = self._prepare(node, what, operation, timeout_s, number, then)
-        node.inside(lambda: node.replica.add(call))
+        node.run_as_node(lambda: node.replica.add(call))
         node.arrived()
         return record
 
     def repeat(
-        self, node: SimNode, former: Record, operation: Operation[Any], timeout_s: float, then: Callable[[Record], None]
+        self,
+        node: SimNode,
+        former: CallRecord,
+        operation: Operation[Any],
+        timeout_s: float,
+        then: Callable[[CallRecord], None],
     ) -> None:
         record, call = self._prepare(node, former.what, operation, timeout_s, former.number, then)
         record.noted_before, record.executed_before = (former.noted_before, former.executed_before)  # the same call
-        node.inside(lambda: node.replica.repeat(former.details["call_id"], call))
+        node.run_as_node(lambda: node.replica.repeat(former.details["call_id"], call))
         node.arrived()
 
     def _prepare(
@@ -135,11 +140,11 @@ class Workload:
         operation: Operation[Any],
         timeout_s: float,
         number: int,
-        then: Callable[[Record], None] | None,
-    ) -> tuple[Record, Call]:
+        then: Callable[[CallRecord], None] | None,
+    ) -> tuple[CallRecord, Call]:
         cluster = self._cluster
         self.records += 1
-        record = Record(
+        record = CallRecord(
             id=self.records,
             what=what,
             node=node.name,
@@ -152,13 +157,13 @@ class Workload:
         def end(raw: Any, error: ConsensusError | None) -> None:
             record.ended_s = node.clock.now_s()
             if error is None:
-                record.heard, record.answer = Heard.COMMITTED, operation.read(raw)
+                record.outcome, record.answer = CallOutcome.COMMITTED, operation.read(raw)
             else:
                 record.why = str(error)
-                record.heard = Heard.UNKNOWN if isinstance(error, OutcomeUnknown) else Heard.REFUSED
+                record.outcome = CallOutcome.UNKNOWN if isinstance(error, OutcomeUnknown) else CallOutcome.REFUSED
                 record.details["call_id"] = getattr(error, "call_id", None)
             self._count(record)
-            cluster.judges.call_ended(node, record)
+            cluster.checkers.call_ended(node, record)
             if then is not None:
                 cluster.timeline.at(record.ended_s, lambda: then(record))
 
@@ -172,19 +177,19 @@ class Workload:
             opcode=operation.opcode,
         )
         record.details["then"] = then
-        cluster.judges.call_began(record)
+        cluster.checkers.call_began(record)
         return record, call
 
-    def lost(self, record: Record) -> None:
-        """Its process died with it."""
+    def lost(self, record: CallRecord) -> None:
+        """Record a call whose node crashed."""
         self._count(record)
         then = record.details["then"]
         if then is not None:
             self._cluster.timeline.after(0.01, lambda: then(record))
 
-    def _count(self, record: Record) -> None:
-        kind = (record.what, record.heard)
-        self.heard[kind] = self.heard.get(kind, 0) + 1
+    def _count(self, record: CallRecord) -> None:
+        kind = (record.what, record.outcome)
+        self.outcome_counts[kind] = self.outcome_counts.get(kind, 0) + 1
 
     # -- one client
 
@@ -199,58 +204,58 @@ class Workload:
         if self._stopped or not node.reachable():
             self._think(number, rng)
             return
-        ask = self._draw(rng)
+        request = self._draw(rng)
         timeout_s = rng.choice(DEADLINES_S)
 
-        def then(record: Record) -> None:
-            if record.heard is Heard.COMMITTED:
-                ask.learn(record.answer)
-            again = record.heard is Heard.UNKNOWN and record.details.get("call_id") and rng.random() < 0.5
+        def then(record: CallRecord) -> None:
+            if record.outcome is CallOutcome.COMMITTED:
+                request.on_commit(record.answer)
+            again = record.outcome is CallOutcome.UNKNOWN and record.details.get("call_id") and rng.random() < 0.5
             if again and node.reachable() and not self._stopped and node.lives == record.life:
-                self.repeat(node, record, ask.operation, timeout_s, lambda _: self._think(number, rng))
+                self.repeat(node, record, request.operation, timeout_s, lambda _: self._think(number, rng))
             else:
                 self._think(number, rng)
 
-        self.call(node, ask.what, ask.operation, timeout_s, number=ask.number, then=then)
+        self.call(node, request.what, request.operation, timeout_s, number=request.number, then=then)
 
-    def _draw(self, rng: Random) -> Ask:
-        what = rng.choices(list(WHAT), list(WHAT.values()))[0]
+    def _draw(self, rng: Random) -> Request:
+        what = rng.choices(list(CALL_WEIGHTS), list(CALL_WEIGHTS.values()))[0]
         if what == "reserve" or (not self._keys and what not in ("tally", "barrier")):
-            return Ask("reserve", operations.reserve(rng.choice((1, 2, 5, 64, 4096))), learn=self._reserved)
+            return Request("reserve", operations.reserve(rng.choice((1, 2, 5, 64, 4096))), on_commit=self._reserved)
         match what:
             case "claim":
                 records = self._records(rng)
                 keys = [key for key, _ in records]
-                return Ask(what, operations.claim(records), learn=lambda answers: self._claimed(keys, answers))
+                return Request(what, operations.claim(records), on_commit=lambda answers: self._claimed(keys, answers))
             case "execute claimed" | "fail" | "release" if self._runs:
                 taken = [self._runs.pop(rng.randrange(len(self._runs))) for _ in range(min(len(self._runs), 3))]
                 runs = list(dict(taken).items())
                 if what == "execute claimed":
-                    return Ask(what, operations.execute(runs, rng.choice(("done", "done", "dead"))))
+                    return Request(what, operations.execute(runs, rng.choice(("done", "done", "dead"))))
                 if what == "fail":
-                    return Ask(what, operations.fail(runs), learn=lambda answers: self._ended(runs, answers))
-                return Ask(what, operations.release(runs))
+                    return Request(what, operations.fail(runs), on_commit=lambda answers: self._ended(runs, answers))
+                return Request(what, operations.release(runs))
             case "execute":
                 keys = sorted(rng.choices(self._keys, k=rng.choice((1, 1, 3))))
-                return Ask(what, operations.execute(keys, rng.choice(("done", "abandoned"))))
+                return Request(what, operations.execute(keys, rng.choice(("done", "abandoned"))))
             case "bind":
                 self._values += rng.random() < 0.5
-                return Ask(what, operations.bind(f"order:{self._values}", rng.choice(self._keys), 1 << 50))
+                return Request(what, operations.bind(f"order:{self._values}", rng.choice(self._keys), 1 << 50))
             case "unbind":
-                return Ask(what, operations.unbind(f"order:{rng.randint(0, self._values)}"))
+                return Request(what, operations.unbind(f"order:{rng.randint(0, self._values)}"))
             case "cancel":
-                return Ask(what, operations.cancel([rng.choice(self._keys)]))
+                return Request(what, operations.cancel([rng.choice(self._keys)]))
             case "doubt" if self._runs:
-                return Ask(what, operations.doubt([rng.choice(self._runs)[0]], "the check could not tell"))
+                return Request(what, operations.doubt([rng.choice(self._runs)[0]], "the check could not tell"))
             case "resolve":
-                return Ask(what, operations.resolve([rng.choice(self._keys)], rng.choice(list(Decision))))
+                return Request(what, operations.resolve([rng.choice(self._keys)], rng.choice(list(Decision))))
             case "barrier":
-                return Ask(what, operations.barrier())
+                return Request(what, operations.barrier())
         self._numbers += 1
-        return Ask("tally", note(self._numbers, rng.choice(PADDING_BYTES)), number=self._numbers)
+        return Request("tally", note(self._numbers, rng.choice(PADDING_BYTES)), number=self._numbers)
 
     def _records(self, rng: Random) -> list[Run]:
-        """(key, after): fresh ones, ones that failed before, and ones whose record is old."""
+        """Choose (key, previous attempt) pairs to claim: new, previously failed or stale."""
         records: dict[int, int] = {}
         for _ in range(rng.choice((1, 1, 2, 5))):
             if self._failed and rng.random() < 0.4:

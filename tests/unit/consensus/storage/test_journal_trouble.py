@@ -82,7 +82,7 @@ class ForgetfulDisk(SimDisk):
                     raise OSError(errno.ENOSPC, "No space left on device (simulated)")
                 super().sync()
 
-        return File(self, self._found(name), self._life)
+        return File(self, self._inode_of(name), self._life)
 
 
 def test_an_fdatasync_that_found_no_room_is_repeated_with_all_bytes_written_again() -> None:
@@ -111,11 +111,11 @@ class CopyOnWriteDisk(SimDisk):
 
         class File(SimFile):
             def write_at(self, offset: int, data: bytes) -> None:
-                if disk.room_bytes() <= 0:
+                if disk.free_bytes() <= 0:
                     raise OSError(errno.ENOSPC, "No space left on device (simulated)")
                 super().write_at(offset, data)
 
-        return File(self, self._found(name), self._life)
+        return File(self, self._inode_of(name), self._life)
 
 
 def test_a_vote_on_a_full_disk_takes_the_room_of_the_reserve_which_comes_back_later() -> None:
@@ -170,7 +170,7 @@ def test_a_tail_that_cannot_be_cut_after_a_full_disk_is_final() -> None:
                 def truncate(self, size_bytes: int) -> None:
                     raise OSError(errno.ENOSPC, "No space left on device (simulated)")
 
-            return File(self, self._found(name), self._life)
+            return File(self, self._inode_of(name), self._life)
 
     disk = StuckDisk(Random(0), lambda _: None)
     journal = opened(disk).journal

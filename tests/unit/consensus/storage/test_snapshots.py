@@ -190,7 +190,7 @@ def test_a_damaged_one_does_not_count_among_the_two_kept() -> None:
     disk = new_disk()
     for index in (10, 20):
         save_snapshot(store_on(disk), index)
-    disk.turn_a_bit(max(snapshots(disk)), 200, 3)
+    disk.flip_bit(max(snapshots(disk)), 200, 3)
     store = store_on(disk)
     assert index_of_newest(store) == 10
 
@@ -205,7 +205,7 @@ def test_with_no_whole_one_left_the_start_is_refused_with_instructions() -> None
     for index in (10, 20):
         save_snapshot(store_on(disk), index)
     for name in snapshots(disk):
-        disk.turn_a_bit(name, 100, 0)
+        disk.flip_bit(name, 100, 0)
 
     with pytest.raises(DataDirectoryError, match="There is no other snapshot: move the data directory away"):
         store_on(disk).newest()
@@ -221,7 +221,7 @@ def test_a_start_on_the_older_needs_a_journal_that_reaches_back_to_it() -> None:
     older = storage.snapshots.older_index()
     assert older == 12
     storage.journal.drop_segments_below(older)
-    disk.turn_a_bit(max(snapshots(disk)), 100, 0)
+    disk.flip_bit(max(snapshots(disk)), 100, 0)
 
     storage = opened(disk, segment_bytes_max=400)
     assert storage.journal[0][1] <= 12
