@@ -21,7 +21,7 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
-from quorate.cluster.local.audit import AuditResult, judge
+from quorate.cluster.local.audit import AuditResult, audit_tasks
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskState
@@ -67,7 +67,9 @@ def recover(kafka: str, directory: Path, handler: str, *, victim: int) -> Recove
         else:
             all_done_s, still_open = time.monotonic() - killed_at, set()
     return Recovery(
-        audit=judge(submitted=keys, executed=set(keys) - still_open, effects=[key for key, _ in read_effects(effects)]),
+        audit=audit_tasks(
+            submitted=keys, executed=set(keys) - still_open, effects=[key for key, _ in read_effects(effects)]
+        ),
         all_done_s=all_done_s,
         done_before=done_before,
     )

@@ -17,7 +17,7 @@ from bench.handlers.guarantee_handlers import read_effects
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.local.audit import judge
+from quorate.cluster.local.audit import audit_tasks
 
 HANDLERS = ("bench.handlers.guarantee_handlers",)
 SUBMITTERS = 4
@@ -92,7 +92,7 @@ def evaluate_failover(
     resumed_at = max(first_run[key] for key in keys_after_kill if key in first_run)
     run_times = [ran_at for ran_at in first_run.values() if killed_at < ran_at <= resumed_at]
     pauses = [later - earlier for earlier, later in pairwise(sorted([killed_at, *run_times]))]
-    audit = judge(submitted=submitted_at, executed=first_run, effects=[key for key, _ in runs])
+    audit = audit_tasks(submitted=submitted_at, executed=first_run, effects=[key for key, _ in runs])
     return Failover(
         tasks_per_s=tasks_per_s,
         submits_answered_again_s=min(at for requested_at, at in batch_times if requested_at >= killed_at) - killed_at,

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.process_ends import send
+from quorate.cluster.local.processes import send_signal
 
 MULTI_BROKER_PROPERTIES = {
     "offsets.topic.replication.factor": "3",
@@ -28,7 +28,7 @@ UNREPLICATED_S = 0.5  # shorter than the controller's timeout for a broker
 
 
 class Brokers:
-    """The brokers of a run. Each has one listener per name in `listener_names`, advertised at the host `advertised_host`."""
+    """The brokers of a run. Each has the listeners `listener_names`, advertised at `advertised_host`."""
 
     def __init__(self, folder: Path, count: int, listener_names: Sequence[str], advertised_host: str) -> None:
         listeners = dict.fromkeys(listener_names, "PLAINTEXT")
@@ -90,4 +90,4 @@ class Brokers:
 def _signal(broker: DevBroker, signum: signal.Signals) -> None:
     pid = broker.pid
     if pid is not None:
-        send(psutil.Process(pid), signum)
+        send_signal(psutil.Process(pid), signum)

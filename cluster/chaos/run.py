@@ -314,7 +314,7 @@ def _inject(planned: PlannedFault, kind: Fault, names: tuple[str, ...], sandbox:
 def _await_recovery(
     sandbox: Sandbox, submitter: Submitter, faults: Sequence[InjectedFault], effects: Path, progress: Progress
 ) -> History:
-    """Wait up to `RECOVERY_TIMEOUT_S` for the cluster to recover and all tasks to finish, and return the history so far."""
+    """Wait up to `RECOVERY_TIMEOUT_S` for the cluster to recover and finish all tasks. Return the history so far."""
     progress("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + RECOVERY_TIMEOUT_S
     missing = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)

@@ -22,9 +22,9 @@ from quorate.cluster.chaos.injection.machines import Machines
 from quorate.cluster.chaos.injection.network import Network
 from quorate.cluster.chaos.load.orders import Orders
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import is_running, last_words, named, read_state
+from quorate.cluster.local.cluster_file import is_running, last_log_line, node_named, read_state
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.local.process_ends import children_of, send
+from quorate.cluster.local.processes import children_of, send_signal
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.views import NodeView
 
@@ -98,12 +98,12 @@ class Sandbox:
     def signal(self, names: Sequence[str], signum: Signals) -> None:
         """Signal these nodes as nearly simultaneously as possible."""
         for process in [process for name in names if (process := self._process(name)) is not None]:
-            send(process, signum)
+            send_signal(process, signum)
 
     def exited_nodes(self) -> dict[str, str]:
         """Return the last log line of each node that is not running."""
         state = read_state(self._cluster.directory)
-        return {name: last_words(named(state, name)) for name in self.names if self._process(name) is None}
+        return {name: last_log_line(node_named(state, name)) for name in self.names if self._process(name) is None}
 
     def kill(self, names: Sequence[str]) -> None:
         """Send SIGKILL to these nodes and wait for them to exit."""
@@ -155,11 +155,11 @@ class Sandbox:
 
     def _pid(self, name: str) -> int:
         """Return the node's process ID, or 0 if it was killed and has not been restarted."""
-        return int(named(read_state(self._cluster.directory), name)["pid"] or 0)
+        return int(node_named(read_state(self._cluster.directory), name)["pid"] or 0)
 
     def submit_large_tasks(self, name: str) -> None:
         """Submit large tasks that do nothing, to make the node allocate memory."""
-        address = named(read_state(self._cluster.directory), name)["api"]
+        address = node_named(read_state(self._cluster.directory), name)["api"]
         with suppress(QuorateError), Client(address, timeout_s=LARGE_SUBMIT_TIMEOUT_S) as client:
             client.submit_many("chaos_burden", [(bytes(LARGE_TASK_BYTES),)] * 100)
 
@@ -247,7 +247,7 @@ class Sandbox:
             time.sleep(POLL_S)
 
     def _folder(self, name: str) -> Path:
-        return Path(named(read_state(self._cluster.directory), name)["data_dir"])
+        return Path(node_named(read_state(self._cluster.directory), name)["data_dir"])
 
     def processes(self) -> dict[str, psutil.Process]:
         """Return the process of each running node."""
@@ -255,7 +255,7 @@ class Sandbox:
         return {name: process for name, process in found.items() if process is not None}
 
     def _process(self, name: str) -> psutil.Process | None:
-        node = named(read_state(self._cluster.directory), name)
+        node = node_named(read_state(self._cluster.directory), name)
         try:
             return psutil.Process(node["pid"]) if is_running(node) else None
         except psutil.NoSuchProcess:

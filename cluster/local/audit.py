@@ -26,7 +26,7 @@ class AuditResult:
         return self.lost == 0 and self.missing_effects == 0
 
 
-def judge(
+def audit_tasks(
     *, submitted: Iterable[int], executed: Iterable[int], effects: Iterable[int], dead: Iterable[int] = ()
 ) -> AuditResult:
     """Compare the sources. `effects` has one entry per effect. `dead` tasks failed permanently and need no effect."""

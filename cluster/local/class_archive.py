@@ -17,31 +17,31 @@ from zlib import crc32
 _QUIET = ("-Xlog:cds=off", "-Xlog:cds+dynamic=off")
 
 
-def known_classes(java: Path, jars: Path) -> list[str]:
+def archive_options(java: Path, jars: Path) -> list[str]:
     """Return the JVM options that use the archive, if it exists."""
     archive = _archive(java, jars)
     return [*_QUIET, f"-XX:SharedArchiveFile={archive}"] if archive.exists() else []
 
 
 @contextmanager
-def recorded_classes(java: Path, jars: Path) -> Iterator[list[str]]:
+def creating_archive(java: Path, jars: Path) -> Iterator[list[str]]:
     """Yield JVM options that use the archive, or that create it if it is missing.
 
     The JVM must exit within the context, and the caller must raise an exception if it failed.
     """
-    if known := known_classes(java, jars):
-        yield known
+    if options := archive_options(java, jars):
+        yield options
         return
     archive = _archive(java, jars)
-    fresh = archive.with_suffix(f".{uuid.uuid4().hex}")
+    temporary = archive.with_suffix(f".{uuid.uuid4().hex}")
     try:
-        yield [*_QUIET, f"-XX:ArchiveClassesAtExit={fresh}"]
-        if fresh.exists():
-            with fresh.open("rb") as written:
-                os.fsync(written.fileno())
-            fresh.replace(archive)
+        yield [*_QUIET, f"-XX:ArchiveClassesAtExit={temporary}"]
+        if temporary.exists():
+            with temporary.open("rb") as file:
+                os.fsync(file.fileno())
+            temporary.replace(archive)
     finally:
-        fresh.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def _archive(java: Path, jars: Path) -> Path:

@@ -20,14 +20,19 @@ START_TIME_SLACK_S = 1.0  # resolution of the kernel's start time
 
 NodeState = dict[str, Any]
 # Defaults for fields that older files lack.
-ADDED = {"guarantee": Guarantee.AT_LEAST_ONCE.value, "result_ttl_s": RESULT_TTL_S, "kafka_config": None, "voters": 0}
+FIELD_DEFAULTS = {
+    "guarantee": Guarantee.AT_LEAST_ONCE.value,
+    "result_ttl_s": RESULT_TTL_S,
+    "kafka_config": None,
+    "voters": 0,
+}
 
 
 def read_state(directory: Path) -> dict[str, Any]:
     """Return the contents of `cluster.json`. Raises `SettingsError` if it is missing, damaged or too new."""
     path = directory / "cluster.json"
     try:
-        state: dict[str, Any] = {**ADDED, **json.loads(path.read_text(encoding="utf-8"))}
+        state: dict[str, Any] = {**FIELD_DEFAULTS, **json.loads(path.read_text(encoding="utf-8"))}
         if state["format"] != 1:
             raise SettingsError(
                 f"{path} has format {state['format']}, which a newer version of Quorate wrote: upgrade Quorate"
@@ -42,12 +47,12 @@ def read_state(directory: Path) -> dict[str, Any]:
 
 
 def description_of(state: dict[str, Any]) -> dict[str, Any]:
-    """The object that `quorate up --json` prints."""
-    shown = ("name", "pid", "peer", "api", "web", "data_dir")
+    """Return the object that `quorate up --json` prints."""
+    public_fields = ("name", "pid", "peer", "api", "web", "data_dir")
     return {
         "kafka": state["kafka"],
         "broker_pid": state["broker_pid"],
-        "nodes": [{field: node[field] for field in shown} for node in state["nodes"]],
+        "nodes": [{field: node[field] for field in public_fields} for node in state["nodes"]],
     }
 
 
@@ -59,7 +64,7 @@ def api_addresses(directory: Path) -> str:
     return ",".join(node["api"] for node in nodes)
 
 
-def named(state: dict[str, Any], name: str) -> NodeState:
+def node_named(state: dict[str, Any], name: str) -> NodeState:
     """Return the node with this name. Raises `SettingsError`, which lists the valid names."""
     for node in state["nodes"]:
         if node["name"] == name:
@@ -86,7 +91,7 @@ def process_of(node: NodeState) -> psutil.Process:
     return psutil.Process(node["pid"])
 
 
-def last_words(node: NodeState) -> str:
+def last_log_line(node: NodeState) -> str:
     """Return the last line and the path of the node's log, for an error message."""
     path = Path(node["data_dir"]) / "node.log"
     try:

@@ -43,7 +43,7 @@ UNPARSABLE = SyntaxCounts(-1, -1, -1, -1)
 def count_syntax(path: str, database: str, context: Context) -> None:
     """Count one file and record the result. The task fails if the file cannot be read or the row cannot be stored."""
     counts = counts_of(Path(path))
-    with _kept_open(database) as connection:
+    with _cached_connection(database) as connection:
         connection.execute(
             "INSERT INTO effects (key, path, functions, classes, lines, nodes) VALUES (?, ?, ?, ?, ?, ?)",
             (context.key, path, *counts),
@@ -51,7 +51,7 @@ def count_syntax(path: str, database: str, context: Context) -> None:
 
 
 @functools.cache
-def _kept_open(database: str) -> sqlite3.Connection:
+def _cached_connection(database: str) -> sqlite3.Connection:
     """Keep one connection per process. When the last one closes, SQLite checkpoints its log and blocks the others."""
     return open_effects(database)
 

@@ -21,10 +21,10 @@ from typing import Final
 
 import psutil
 
-from quorate.cluster.local.class_archive import known_classes, recorded_classes
+from quorate.cluster.local.class_archive import archive_options, creating_archive
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.kafka_jars import KAFKA_VERSION, BrokerError, find_java, kafka_jars
-from quorate.cluster.local.process_ends import await_ends
+from quorate.cluster.local.processes import await_exits
 
 __all__ = ["BrokerError", "DevBroker"]
 
@@ -96,13 +96,13 @@ class DevBroker:
         self._heap_mb = heap_mb
         self._process: psutil.Process | None = None
         self._child: subprocess.Popen[bytes] | None = None
-        before = _read_state(self._dir)
-        self.port: int = port or before.get("port") or free_ports(1)[0]
-        self._controller_port: int = before.get("controller_port") or free_ports(1)[0]
+        saved = _read_state(self._dir)
+        self.port: int = port or saved.get("port") or free_ports(1)[0]
+        self._controller_port: int = saved.get("controller_port") or free_ports(1)[0]
         self._protocols, self._properties = dict(listeners or {}), dict(properties or {})
         self._first, self._version = joins, version
         self._ports = {name: free_ports(1)[0] for name in self._protocols}
-        self._dialled_at = listeners_dialled_at
+        self._advertised_host = listeners_dialled_at
 
     @classmethod
     def attach(cls, data_dir: Path) -> DevBroker | None:
@@ -115,7 +115,7 @@ class DevBroker:
             The broker, or None if no broker is running there.
         """
         state = _read_state(Path(data_dir).absolute())
-        process = _living(state.get("pid", 0), state.get("started_ms", 0))
+        process = _running_process(state.get("pid", 0), state.get("started_ms", 0))
         if process is None:
             return None
         broker = cls(data_dir, port=state["port"])
@@ -139,7 +139,7 @@ class DevBroker:
         Raises:
             KeyError: There is no such listener.
         """
-        return f"{self._dialled_at}:{self._ports[listener]}"
+        return f"{self._advertised_host}:{self._ports[listener]}"
 
     @property
     def pid(self) -> int | None:
@@ -224,11 +224,11 @@ class DevBroker:
             more_advertised="".join(f",{name}://{self.address_of(name)}" for name in self._ports),
             more_protocols="".join(f",{name}:{protocol}" for name, protocol in self._protocols.items()),
         )
-        own = self._as_further_broker(self._first) if self._first else {}
+        overrides = self._joining_properties(self._first) if self._first else {}
         if self._has_fixed_quorum:
-            own["controller.quorum.voters"] = f"1@{_HOST}:{self._controller_port}"
+            overrides["controller.quorum.voters"] = f"1@{_HOST}:{self._controller_port}"
         # Later entries override earlier ones.
-        text += "".join(f"{name}={value}\n" for name, value in {**own, **self._properties}.items())
+        text += "".join(f"{name}={value}\n" for name, value in {**overrides, **self._properties}.items())
         settings.write_text(text, encoding="utf-8")
         return settings
 
@@ -236,7 +236,7 @@ class DevBroker:
     def _more_listeners(self) -> str:
         return "".join(f",{name}://{_HOST}:{port}" for name, port in self._ports.items())
 
-    def _as_further_broker(self, first: DevBroker) -> dict[str, str]:
+    def _joining_properties(self, first: DevBroker) -> dict[str, str]:
         return {
             "process.roles": "broker",
             "node.id": str(self.port),
@@ -254,27 +254,27 @@ class DevBroker:
         return next(line.partition("=")[2] for line in text.splitlines() if line.startswith("cluster.id="))
 
     def _format(self, java: Path, classpath: str, settings: Path) -> None:
-        fresh = base64.urlsafe_b64encode(b"\x00" + uuid.uuid4().bytes[1:]).rstrip(b"=").decode()
-        kind = ["-t", fresh if self._first is None else self._first._cluster_id()]
+        new_cluster_id = base64.urlsafe_b64encode(b"\x00" + uuid.uuid4().bytes[1:]).rstrip(b"=").decode()
+        format_options = ["-t", new_cluster_id if self._first is None else self._first._cluster_id()]
         if self._first is None and not self._has_fixed_quorum:
-            kind.append("--standalone")
-        with recorded_classes(java, kafka_jars(self._version)) as classes:
-            command = [str(java), "-XX:TieredStopAtLevel=1", *classes, "-cp", classpath, "kafka.tools.StorageTool"]
-            command += ["format", *kind, "-c", str(settings)]
+            format_options.append("--standalone")
+        with creating_archive(java, kafka_jars(self._version)) as jvm_options:
+            command = [str(java), "-XX:TieredStopAtLevel=1", *jvm_options, "-cp", classpath, "kafka.tools.StorageTool"]
+            command += ["format", *format_options, "-c", str(settings)]
             try:
-                done = subprocess.run(command, capture_output=True, timeout=_FORMAT_TIMEOUT_S, check=False)
+                result = subprocess.run(command, capture_output=True, timeout=_FORMAT_TIMEOUT_S, check=False)
             except subprocess.TimeoutExpired:
                 raise BrokerError(
                     f"Formatting {self._dir} took longer than {_FORMAT_TIMEOUT_S:.0f} s: try again."
                 ) from None
-            if done.returncode != 0:
-                reason = _last_line(done.stderr + done.stdout)
+            if result.returncode != 0:
+                reason = _last_line(result.stderr + result.stdout)
                 raise BrokerError(f"Kafka could not format {self._dir} ({reason}): remove the directory.")
 
     def _launch(self, java: Path, classpath: str, settings: Path) -> None:
         logger = "-Dorg.slf4j.simpleLogger."
         command = [str(java), f"-Xmx{self._heap_mb}m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-        command += known_classes(java, kafka_jars(self._version))
+        command += archive_options(java, kafka_jars(self._version))
         command += [f"{logger}defaultLogLevel=warn", f"{logger}log.kafka.server=info", f"{logger}showDateTime=true"]
         command += ["-cp", classpath, "kafka.Kafka", str(settings)]
         with self.log_path.open("ab") as log:
@@ -288,9 +288,9 @@ class DevBroker:
             "port": self.port,
             "controller_port": self._controller_port,
         }
-        fresh = self._dir / "broker.json.new"
-        fresh.write_text(json.dumps(state), encoding="utf-8")
-        os.replace(fresh, self._dir / "broker.json")
+        temporary = self._dir / "broker.json.new"
+        temporary.write_text(json.dumps(state), encoding="utf-8")
+        os.replace(temporary, self._dir / "broker.json")
 
     def _wait_until_serving(self, deadline: float, log_start: int, timeout_s: float) -> None:
         while time.monotonic() < deadline:
@@ -298,7 +298,7 @@ class DevBroker:
                 reason = _last_line(self._log_since(log_start))
                 self.kill()
                 raise BrokerError(f"Kafka exited during startup ({reason}): see {self.log_path}.")
-            if _STARTED in self._log_since(log_start) and _accepts(self.port):
+            if _STARTED in self._log_since(log_start) and _accepts_connections(self.port):
                 return
             time.sleep(_POLL_S)
         self.kill()
@@ -311,14 +311,14 @@ class DevBroker:
             log.seek(start)
             return log.read(1 << 20)
 
-    def _signal_and_wait(self, number: signal.Signals, timeout_s: float) -> None:
+    def _signal_and_wait(self, signum: signal.Signals, timeout_s: float) -> None:
         process, child = self._process, self._child
         try:
             if process is not None and _is_alive(process):
-                process.send_signal(number)
+                process.send_signal(signum)
             if child is not None:
                 child.wait(timeout_s)
-            elif process is not None and await_ends([process], timeout_s):
+            elif process is not None and await_exits([process], timeout_s):
                 return
         except (psutil.NoSuchProcess, subprocess.TimeoutExpired):
             return
@@ -333,7 +333,7 @@ def _read_state(data_dir: Path) -> dict[str, int]:
     return {name: value for name, value in state.items() if isinstance(value, int)} if state else {}
 
 
-def _living(pid: int, started_ms: int) -> psutil.Process | None:
+def _running_process(pid: int, started_ms: int) -> psutil.Process | None:
     """Return the process, or None if it has exited or its PID has been reused."""
     try:
         process = psutil.Process(pid) if pid > 0 else None
@@ -368,7 +368,7 @@ def _require_free(port: int) -> None:
         )
 
 
-def _accepts(port: int) -> bool:
+def _accepts_connections(port: int) -> bool:
     try:
         socket.create_connection((_HOST, port), timeout=1.0).close()
     except OSError:

@@ -7,18 +7,18 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-LOOK_S = 0.1
+POLL_S = 0.1
 
 
 @contextmanager
-def held_alone(path: Path, within_s: float, waits: Callable[[], None] = lambda: None) -> Iterator[None]:
-    """Create and lock the file. `waits` is called once if another process holds the lock.
+def exclusive_lock(path: Path, timeout_s: float, on_wait: Callable[[], None] = lambda: None) -> Iterator[None]:
+    """Create and lock the file. `on_wait` is called once if another process holds the lock.
 
-    Raises `TimeoutError` after `within_s`, or another `OSError` if the file cannot be used.
+    Raises `TimeoutError` after `timeout_s`, or another `OSError` if the file cannot be used.
     """
     import fcntl  # imported late: not available on Windows
 
-    deadline, is_told = time.monotonic() + within_s, False
+    deadline, has_notified = time.monotonic() + timeout_s, False
     with path.open("w") as lock:
         while True:
             try:
@@ -27,8 +27,8 @@ def held_alone(path: Path, within_s: float, waits: Callable[[], None] = lambda: 
             except BlockingIOError:
                 if time.monotonic() >= deadline:
                     raise TimeoutError(f"{path} is locked by another process") from None
-            if not is_told:
-                is_told = True
-                waits()
-            time.sleep(LOOK_S)
+            if not has_notified:
+                has_notified = True
+                on_wait()
+            time.sleep(POLL_S)
         yield

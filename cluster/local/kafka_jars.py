@@ -16,11 +16,11 @@ import tempfile
 from pathlib import Path
 
 from quorate import executor
-from quorate.cluster.local.file_lock import held_alone
+from quorate.cluster.local.file_lock import exclusive_lock
 
 KAFKA_VERSION = "4.1.1"
 FETCH_TIMEOUT_S = 240.0
-_ENDPOINT = "org.apache.kafka:kafka_2.13:{}+org.slf4j:slf4j-simple:1.7.36"
+_MAVEN_COORDINATES = "org.apache.kafka:kafka_2.13:{}+org.slf4j:slf4j-simple:1.7.36"
 _RESOLVE = "import sys, pathlib, jgo; print(jgo.build(sys.argv[1], cache_dir=pathlib.Path(sys.argv[2])).path)"
 
 
@@ -33,8 +33,8 @@ class BrokerError(Exception):
 
 def cache_directory() -> Path:
     """Return `$QUORATE_CACHE`, or `~/.cache/quorate` if it is not set."""
-    chosen = os.environ.get("QUORATE_CACHE")
-    return Path(chosen) if chosen else Path.home() / ".cache" / "quorate"
+    configured = os.environ.get("QUORATE_CACHE")
+    return Path(configured) if configured else Path.home() / ".cache" / "quorate"
 
 
 def has_kafka(version: str = KAFKA_VERSION) -> bool:
@@ -54,11 +54,11 @@ def kafka_jars(version: str = KAFKA_VERSION, *, timeout_s: float = FETCH_TIMEOUT
     try:
         cache.mkdir(parents=True, exist_ok=True)
         with (
-            held_alone(cache / "fetch.lock", timeout_s, _say_waiting),
-            tempfile.TemporaryDirectory(dir=cache, prefix="fetch-") as work,
+            exclusive_lock(cache / "fetch.lock", timeout_s, _log_waiting),
+            tempfile.TemporaryDirectory(dir=cache, prefix="fetch-") as work_dir,
         ):
             if not jars.is_dir():
-                _fetch_into(Path(work), jars, version, timeout_s=timeout_s)
+                _fetch_into(Path(work_dir), jars, version, timeout_s=timeout_s)
     except TimeoutError:
         raise BrokerError(
             f"Another process has been downloading Kafka for {timeout_s:.0f} s: stop it and try again."
@@ -80,29 +80,29 @@ def find_java() -> Path:
         ) from None
 
 
-def _say_waiting() -> None:
+def _log_waiting() -> None:
     _log.warning("another process is downloading Kafka; waiting for it to finish")
 
 
-def _fetch_into(work: Path, jars: Path, version: str, *, timeout_s: float) -> None:
-    way_out = "check the network or set $QUORATE_KAFKA to a running broker"
-    command = [sys.executable, "-c", _RESOLVE, _ENDPOINT.format(version), str(work)]
+def _fetch_into(work_dir: Path, jars: Path, version: str, *, timeout_s: float) -> None:
+    advice = "check the network or set $QUORATE_KAFKA to a running broker"
+    command = [sys.executable, "-c", _RESOLVE, _MAVEN_COORDINATES.format(version), str(work_dir)]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         raise BrokerError(
-            f"Kafka {version} could not be downloaded from Maven Central within {timeout_s:.0f} s: {way_out}."
+            f"Kafka {version} could not be downloaded from Maven Central within {timeout_s:.0f} s: {advice}."
         ) from None
-    if "No module named 'jgo'" in done.stderr:
+    if "No module named 'jgo'" in result.stderr:
         raise BrokerError(
             "The package jgo is missing: install Quorate with its `broker` extra, or set $QUORATE_KAFKA to a running broker."
         )
-    if done.returncode != 0:
-        reason = (done.stderr.strip().splitlines() or ["no reason given"])[-1][:200]
-        raise BrokerError(f"Kafka {version} could not be downloaded from Maven Central ({reason}): {way_out}.")
-    staging = work / "all"
+    if result.returncode != 0:
+        reason = (result.stderr.strip().splitlines() or ["no reason given"])[-1][:200]
+        raise BrokerError(f"Kafka {version} could not be downloaded from Maven Central ({reason}): {advice}.")
+    staging = work_dir / "all"
     staging.mkdir()
-    for jar in Path(done.stdout.strip().splitlines()[-1]).rglob("*.jar"):
+    for jar in Path(result.stdout.strip().splitlines()[-1]).rglob("*.jar"):
         shutil.copy2(jar, staging / jar.name)
     try:
         staging.rename(jars)

@@ -23,16 +23,16 @@ from quorate.cluster.local.cluster_file import (
     NodeState,
     description_of,
     is_running,
-    last_words,
-    named,
+    last_log_line,
+    node_named,
     process_of,
     read_state,
 )
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
-from quorate.cluster.local.file_lock import held_alone
+from quorate.cluster.local.file_lock import exclusive_lock
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.node_command import HOST, node_command
-from quorate.cluster.local.process_ends import await_ends, children_of, send
+from quorate.cluster.local.processes import await_exits, children_of, send_signal
 from quorate.cluster.local.source_watch import has_modules
 from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, SettingsError, Unavailable
@@ -43,7 +43,7 @@ from quorate.executor.errors import needs_linux
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 READY_S = 60.0
 STOP_S = 15.0  # a node's own grace is 10 s
-LOOK_S = 0.1
+POLL_S = 0.1
 LOCK_S = 90.0  # longer than one `up` takes
 
 
@@ -101,7 +101,7 @@ class LocalCluster:
         take_over_topics: str = "",
     ) -> None:
         self.directory = Path(directory).resolve()
-        self._wanted: dict[str, Any] = {
+        self._requested: dict[str, Any] = {
             "nodes": nodes,
             "handlers": list(handlers),
             "kafka": kafka,
@@ -194,11 +194,11 @@ class LocalCluster:
         if not (self.directory / "cluster.json").exists():
             return []
         state = read_state(self.directory)
-        made = {**state, "nodes": len(state["nodes"])}
+        saved = {**state, "nodes": len(state["nodes"])}
         return [
-            f"--{name} {value} has no effect: the cluster in {self.directory} was created with {made[name]}; use another --dir"
+            f"--{name} {value} has no effect: the cluster in {self.directory} was created with {saved[name]}; use another --dir"
             for name, value in chosen.items()
-            if value != made[name]
+            if value != saved[name]
         ]
 
     def describe(self) -> dict[str, Any]:
@@ -230,21 +230,21 @@ class LocalCluster:
             members = [process_of(node) for node in running]
             workers = [child for member in members for child in children_of(member)]
             for member in members:
-                send(member, signal.SIGTERM)
-            late = await_ends(members, STOP_S)
-            for process in [*late, *workers]:
-                send(process, signal.SIGKILL)
-            await_ends([*late, *workers], 5.0)
+                send_signal(member, signal.SIGTERM)
+            still_running = await_exits(members, STOP_S)
+            for process in [*still_running, *workers]:
+                send_signal(process, signal.SIGKILL)
+            await_exits([*still_running, *workers], 5.0)
             for child in self._children:  # a child that exited by itself may still be ending its threads
                 with suppress(subprocess.TimeoutExpired):
                     child.wait(5)
             self._reap()
-            ended = [str(node["name"]) for node in running]
+            stopped = [str(node["name"]) for node in running]
             broker = DevBroker.attach(self.directory / "broker") if state["own_broker"] else None
             if broker is not None:
                 broker.stop()
-                ended.append("kafka")
-            return ended
+                stopped.append("kafka")
+            return stopped
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL to simulate a crash, and wait for it to exit.
@@ -255,11 +255,11 @@ class LocalCluster:
         Raises:
             SettingsError: There is no such node.
         """
-        node = named(read_state(self.directory), name)
+        node = node_named(read_state(self.directory), name)
         if is_running(node):
             process = process_of(node)
-            send(process, signal.SIGKILL)
-            await_ends([process], 5.0)
+            send_signal(process, signal.SIGKILL)
+            await_exits([process], 5.0)
         self._reap()
 
     def restart_node(self, name: str, *, timeout_s: float) -> None:
@@ -273,14 +273,14 @@ class LocalCluster:
             SettingsError: There is no such node.
             Unavailable: The node did not exit in time.
         """
-        node = named(read_state(self.directory), name)
+        node = node_named(read_state(self.directory), name)
         deadline = time.monotonic() + timeout_s
         if is_running(node):
-            send(process_of(node), signal.SIGTERM)
+            send_signal(process_of(node), signal.SIGTERM)
         while is_running(node):
             if time.monotonic() >= deadline:
                 raise Unavailable(f"node {name} did not exit within {timeout_s:g} s")
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         self._reap()
         self.start_node(name)
 
@@ -298,7 +298,7 @@ class LocalCluster:
             SettingsError: There is no such node.
             Unavailable: The node did not exit in time.
         """
-        node = named(read_state(self.directory), name)
+        node = node_named(read_state(self.directory), name)
         for child in self._children:
             if child.pid == node["pid"]:
                 try:
@@ -322,7 +322,7 @@ class LocalCluster:
         """
         with self._locked():
             state = read_state(self.directory)
-            node = named(state, name)
+            node = node_named(state, name)
             if not is_running(node):
                 self._start(state, node)
                 self._save(state)
@@ -336,38 +336,38 @@ class LocalCluster:
 
     def _load_or_plan(self) -> dict[str, Any]:
         if (self.directory / "cluster.json").exists():
-            known = read_state(self.directory)
-            if not known["own_broker"]:
-                known["kafka_config"] = self._wanted["kafka_config"] or known["kafka_config"]
-            return self._with_handlers(known)
-        count = int(self._wanted["nodes"])
+            saved_state = read_state(self.directory)
+            if not saved_state["own_broker"]:
+                saved_state["kafka_config"] = self._requested["kafka_config"] or saved_state["kafka_config"]
+            return self._with_handlers(saved_state)
+        count = int(self._requested["nodes"])
         ports = free_ports(3 * count)
         state: dict[str, Any] = {
             "format": 1,
-            "kafka": self._wanted["kafka"] or "",
-            "kafka_config": self._wanted["kafka_config"],  # only the path; the nodes read the contents
-            "own_broker": self._wanted["kafka"] is None,
+            "kafka": self._requested["kafka"] or "",
+            "kafka_config": self._requested["kafka_config"],  # only the path; the nodes read the contents
+            "own_broker": self._requested["kafka"] is None,
             "broker_pid": None,
-            "handlers": self._wanted["handlers"] or list(HANDLERS),
-            "workers": self._wanted["workers"],
-            "prefix": self._wanted["prefix"],
-            "guarantee": self._wanted["guarantee"],
-            "result_ttl_s": self._wanted["result_ttl_s"],
-            "voters": self._wanted["voters"],
+            "handlers": self._requested["handlers"] or list(HANDLERS),
+            "workers": self._requested["workers"],
+            "prefix": self._requested["prefix"],
+            "guarantee": self._requested["guarantee"],
+            "result_ttl_s": self._requested["result_ttl_s"],
+            "voters": self._requested["voters"],
             "cwd": str(Path.cwd()),  # where handler modules are looked for, as `python -m` does
             "nodes": [
                 {
-                    "name": f"node{number + 1}",
+                    "name": f"node{index + 1}",
                     "pid": 0,
                     "create_time": 0.0,
-                    "peer": f"{self._peer_host}:{ports[2 * number]}",
-                    "api": f"{HOST}:{ports[2 * number + 1]}",
-                    "web": f"http://{HOST}:{ports[2 * count + number]}" if self._has_web else None,
-                    "kafka": self._kafka_by_node[number] if self._kafka_by_node else None,
-                    "workers": self._workers_by_node[number] if self._workers_by_node else None,
-                    "data_dir": str(self.directory / f"node{number + 1}"),
+                    "peer": f"{self._peer_host}:{ports[2 * index]}",
+                    "api": f"{HOST}:{ports[2 * index + 1]}",
+                    "web": f"http://{HOST}:{ports[2 * count + index]}" if self._has_web else None,
+                    "kafka": self._kafka_by_node[index] if self._kafka_by_node else None,
+                    "workers": self._workers_by_node[index] if self._workers_by_node else None,
+                    "data_dir": str(self.directory / f"node{index + 1}"),
                 }
-                for number in range(count)
+                for index in range(count)
             ],
         }
         self._save(state)
@@ -378,15 +378,15 @@ class LocalCluster:
 
         Modules of the same name in another working directory, such as a second checkout, count as other handlers.
         """
-        wanted = self._wanted["handlers"]
-        has_moved = state["cwd"] != str(Path.cwd()) and has_modules(Path.cwd(), wanted)
-        if wanted and (wanted != state["handlers"] or has_moved):
+        requested = self._requested["handlers"]
+        has_moved = state["cwd"] != str(Path.cwd()) and has_modules(Path.cwd(), requested)
+        if requested and (requested != state["handlers"] or has_moved):
             if any(map(is_running, state["nodes"])):
                 raise LocalClusterError(
                     f"the cluster in {self.directory} is already running with the handlers {','.join(state['handlers'])} "
                     f"from {state['cwd']}: to change them, stop it first with `quorate down --dir {self.directory}`"
                 )
-            state["handlers"], state["cwd"] = wanted, str(Path.cwd())
+            state["handlers"], state["cwd"] = requested, str(Path.cwd())
             self._save(state)
         return state
 
@@ -409,10 +409,10 @@ class LocalCluster:
         folder = Path(node["data_dir"])
         folder.mkdir(parents=True, exist_ok=True)
         # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.
-        ours = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
-        given = ours if state["own_broker"] else os.environ
+        without_kafka = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
+        inherited = without_kafka if state["own_broker"] else os.environ
         # Variables instead of flags, so that a node of an earlier release can be started too.
-        local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(one["api"] for one in state["nodes"])}
+        local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(peer["api"] for peer in state["nodes"])}
         with (folder / "node.log").open("ab") as log:
             child = subprocess.Popen(
                 node_command(state, node, self._take_over_topics),
@@ -420,7 +420,7 @@ class LocalCluster:
                 stdout=log,
                 stderr=log,
                 cwd=state["cwd"],
-                env={**given, **local, **self._environment(node["name"])},
+                env={**inherited, **local, **self._environment(node["name"])},
                 start_new_session=True,
             )
         self._children.append(child)
@@ -437,17 +437,17 @@ class LocalCluster:
                 for node in missing:
                     if not is_running(node):
                         self._reap()
-                        raise LocalClusterError(f"{node['name']} exited during startup: {last_words(node)}")
+                        raise LocalClusterError(f"{node['name']} exited during startup: {last_log_line(node)}")
                 if time.monotonic() >= deadline:
                     names = ", ".join(node["name"] for node in missing)
-                    raise Unavailable(f"{names} did not become ready in time: {last_words(missing[0])}")
-                time.sleep(LOOK_S)
+                    raise Unavailable(f"{names} did not become ready in time: {last_log_line(missing[0])}")
+                time.sleep(POLL_S)
 
     def _save(self, state: dict[str, Any]) -> None:
         """Write `cluster.json` atomically, so that a killed `up` cannot leave a partial file."""
-        fresh = self.directory / "cluster.json.new"
-        fresh.write_text(json.dumps(state, indent=1) + "\n", encoding="utf-8")
-        fresh.replace(self.directory / "cluster.json")
+        temporary = self.directory / "cluster.json.new"
+        temporary.write_text(json.dumps(state, indent=1) + "\n", encoding="utf-8")
+        temporary.replace(self.directory / "cluster.json")
 
     def _reap(self) -> None:
         """Reap exited children, which would otherwise stay zombies until this process exits."""
@@ -456,10 +456,10 @@ class LocalCluster:
     @contextmanager
     def _locked(self) -> Generator[None, None, None]:
         """Lock the directory against other commands, in any process. Raises `Unavailable` after `LOCK_S`."""
-        with ExitStack() as held:
+        with ExitStack() as stack:
             try:
                 self.directory.mkdir(parents=True, exist_ok=True)
-                held.enter_context(held_alone(self.directory / "cluster.lock", LOCK_S))
+                stack.enter_context(exclusive_lock(self.directory / "cluster.lock", LOCK_S))
             except TimeoutError:
                 raise Unavailable(f"another command is using {self.directory}: try again later") from None
             except OSError as error:

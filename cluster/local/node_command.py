@@ -11,11 +11,12 @@ HOST = "127.0.0.1"  # all nodes bind this host, whatever address they advertise
 
 
 def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str = "") -> list[str]:
+    """Return the command that starts `node`. `state` is the contents of `cluster.json`."""
     voters = state["nodes"][: state["voters"] or None]
     options = {
         "--listen": node["peer"],
         "--bind": HOST,
-        "--peers": ",".join(one["peer"] for one in voters),
+        "--peers": ",".join(voter["peer"] for voter in voters),
         "--kafka": node.get("kafka") or state["kafka"],
         "--handlers": ",".join(state["handlers"]),
         "--data-dir": node["data_dir"],
@@ -38,6 +39,6 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "-m",
         "quorate.cluster.cli.main",
         "node",
-        *(word for pair in options.items() for word in pair),
+        *(argument for pair in options.items() for argument in pair),
         *join,
     ]

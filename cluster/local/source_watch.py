@@ -15,8 +15,8 @@ from pathlib import Path
 
 from quorate.cluster.values.errors import SettingsError
 
-LOOK_S = 0.25
-REST_PER_SCAN = 10  # a large project is polled less often, so that polling takes at most a tenth of a core
+POLL_S = 0.25
+SLEEP_PER_SCAN_TIME = 10  # a large project is polled less often, so that polling takes at most a tenth of a core
 FILES_MAX = 50_000
 SKIPPED = frozenset({"__pycache__", "node_modules", "site-packages"})
 
@@ -30,25 +30,30 @@ class SourceWatch:
     """
 
     def __init__(self, directory: Path, modules: Sequence[str], ignored: Path) -> None:
-        elsewhere = {place for module in modules for place in _places(module) if not place.is_relative_to(directory)}
+        elsewhere = {
+            location
+            for module in modules
+            for location in _package_locations(module)
+            if not location.is_relative_to(directory)
+        }
         self.roots = [directory, *sorted(elsewhere)]
         self._ignored = str(ignored)
-        self._seen = self._scan()
+        self._reported = self._scan()
 
     def wait(self, is_wanted: Callable[[], bool]) -> list[str]:
         """Return the files that were saved, added or deleted since the last call, once they have stopped changing.
 
         Returns an empty list as soon as `is_wanted` returns false.
         """
-        last, scan_s = self._seen, 0.0
+        last, scan_s = self._reported, 0.0
         while is_wanted():
-            time.sleep(max(LOOK_S, REST_PER_SCAN * scan_s))
+            time.sleep(max(POLL_S, SLEEP_PER_SCAN_TIME * scan_s))
             began_s = time.monotonic()
             before, last = last, self._scan()
             scan_s = time.monotonic() - began_s
-            if last == before and last != self._seen:
-                changed = sorted({path for path, _ in last.items() ^ self._seen.items()})
-                self._seen = last
+            if last == before and last != self._reported:
+                changed = sorted({path for path, _ in last.items() ^ self._reported.items()})
+                self._reported = last
                 return changed
         return []
 
@@ -82,13 +87,13 @@ class SourceWatch:
 def has_modules(directory: Path, modules: Sequence[str]) -> bool:
     """Return whether `directory` contains the source of any of the modules."""
     stems = [os.path.join(directory, *module.split(".")) for module in modules]
-    return any(os.path.isfile(stem + ending) for stem in stems for ending in (".py", "/__init__.py"))
+    return any(os.path.isfile(stem + suffix) for stem in stems for suffix in (".py", "/__init__.py"))
 
 
-def _places(module: str) -> list[Path]:
+def _package_locations(module: str) -> list[Path]:
     """Return the directories or the file of a module's top-level package, without importing it."""
     top = module.partition(".")[0]
     spec = find_spec(top) if top else None
     if spec is None:
         return []
-    return [Path(one).resolve() for one in spec.submodule_search_locations or filter(None, [spec.origin])]
+    return [Path(location).resolve() for location in spec.submodule_search_locations or filter(None, [spec.origin])]

@@ -34,7 +34,7 @@ class Admission:
 
     def log_in(self, token: str) -> Visitor:
         """Return the visitor who has this token. Raises `HTTPException`."""
-        return _admitted(self._access.known(token))
+        return _admitted(self._access.authenticate(token))
 
 
 def _admitted(decision: Visitor | Refusal) -> Visitor:

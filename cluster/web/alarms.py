@@ -42,27 +42,27 @@ def alarms(
     `nodes` has all members, with the serving node first. `machines` are the reports that `quorate doctor` also uses.
     """
     found = [
-        *_of_members(nodes, machines, now_ms),
-        *_of_lanes([one.value for one in lanes if one.value is not None], now_ms),
-        *_of_tasks(nodes, handlers),
+        *_member_alarms(nodes, machines, now_ms),
+        *_lane_alarms([response.value for response in lanes if response.value is not None], now_ms),
+        *_task_alarms(nodes, handlers),
     ]
     return sorted(found, key=lambda alarm: list(Level).index(alarm.level))
 
 
-def _of_members(
+def _member_alarms(
     nodes: Sequence[NodeResponse[NodeView]], machines: Sequence[MachineView], now_ms: int
 ) -> Iterator[Alarm]:
-    there = [one.value for one in nodes if one.value is not None]
-    for one in diagnose(there, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
-        yield _alarm(Level.BAD if one.is_wrong else Level.ODD, f"{one.about}: {one.sentence}", "")
-    if len(nodes) > len(there) == len(nodes) // 2 + 1:
+    views = [response.value for response in nodes if response.value is not None]
+    for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
+        yield _alarm(Level.BAD if finding.is_wrong else Level.ODD, f"{finding.about}: {finding.sentence}", "")
+    if len(nodes) > len(views) == len(nodes) // 2 + 1:
         yield _alarm(Level.BAD, "If one more node fails, the cluster loses its quorum.", "")
 
 
-def _of_lanes(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
+def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
     for lane in LANES:
         parts = [part for view in views for part in view.lanes if part.lane == lane]
-        is_paused = any(one.paused for view in views for one in view.backlog if one.lane == lane)
+        is_paused = any(entry.paused for view in views for entry in view.backlog if entry.lane == lane)
         waiting, running = sum(part.waiting for part in parts), sum(part.running for part in parts)
         since_ms = min((part.waits_since_ms for part in parts if part.waits_since_ms), default=0)
         if is_paused:
@@ -74,8 +74,8 @@ def _of_lanes(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
             yield _alarm(Level.BAD, text, "lanes")
 
 
-def _of_tasks(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
-    counters = next((one.value.counters for one in nodes if one.value is not None), {})
+def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
+    counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
         text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."
         yield _alarm(Level.ODD, text, "doubts")

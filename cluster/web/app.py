@@ -30,7 +30,7 @@ from quorate.cluster.node.node import Node
 from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.web.acts import ACTS, Told, subject_of
+from quorate.cluster.web.actions import ACTIONS, Messages, parameters_for_log
 from quorate.cluster.web.admission import Admission, json_bytes
 from quorate.cluster.web.api.routes import HttpApi
 from quorate.cluster.web.feeds import Feeds
@@ -56,7 +56,7 @@ UNBUFFERED = {"X-Accel-Buffering": "no"}  # otherwise nginx holds a stream back 
 
 _log = logging.getLogger(__name__)
 
-Answering = Callable[[Request, Visitor], Awaitable[Response]]
+Endpoint = Callable[[Request, Visitor], Awaitable[Response]]
 
 
 class WebApp:
@@ -68,22 +68,22 @@ class WebApp:
         self._calls = NodeCalls(settings, node)
         self._feeds = Feeds(live_parts(self._calls))
         routes = [
-            Route("/livez", _alive),
-            Route("/readyz", self._ready),
-            Route("/metrics", self._scraped),
+            Route("/livez", _liveness),
+            Route("/readyz", self._readiness),
+            Route("/metrics", self._serve_metrics),
             Route("/", _index),
             Mount("/page", StaticFiles(directory=FILES)),
             Route("/session", self._session, methods=["GET", "POST", "DELETE"]),
-            Route("/live", self._for_readers(self._live)),
-            Route("/list/{name}", self._for_readers(self._list)),
+            Route("/live", self._with_visitor(self._live)),
+            Route("/list/{name}", self._with_visitor(self._list)),
             Route("/act", self._act, methods=["POST"]),
             Mount("/api/v1", HttpApi(self._admission, self._calls).app),
         ]
-        handlers: dict[Any, Any] = {HTTPException: _refuse}
-        handlers |= dict.fromkeys((QuorateError, ConsensusError, ExecutorError), _say_error)
+        handlers: dict[Any, Any] = {HTTPException: _http_error}
+        handlers |= dict.fromkeys((QuorateError, ConsensusError, ExecutorError), _cluster_error)
         self.app: ASGIApp = _WithHeaders(Starlette(routes=routes, exception_handlers=handlers))
 
-    async def _ready(self, _request: Request) -> Response:
+    async def _readiness(self, _request: Request) -> Response:
         why = self._node.why_not_ready()
         return PlainTextResponse(f"{why or 'ok'}\n", 503 if why else 200)
 
@@ -91,7 +91,7 @@ class WebApp:
         """End all open streams. Call this in the event loop."""
         self._feeds.close()
 
-    def _scraped(self, request: Request) -> Response:
+    def _serve_metrics(self, request: Request) -> Response:
         """Serve the metrics. This waits for the node's threads, so it is not async and runs in a worker thread."""
         self._admission.visitor(request)
         text, content_type = self._metrics.text(request.headers.get("accept", ""))
@@ -110,58 +110,58 @@ class WebApp:
             return response
         if request.method == "POST":
             visitor = self._admission.log_in(str((await _body(request)).get("token", "")).strip())
-            response = JSONResponse(_described(visitor))
+            response = JSONResponse(_session_json(visitor))
             response.set_cookie(COOKIE, visitor.token, **cookie)
             return response
-        return JSONResponse(_described(self._admission.visitor(request)))
+        return JSONResponse(_session_json(self._admission.visitor(request)))
 
-    def _for_readers(self, answer: Answering) -> Callable[[Request], Awaitable[Response]]:
+    def _with_visitor(self, endpoint: Endpoint) -> Callable[[Request], Awaitable[Response]]:
         async def admitted(request: Request) -> Response:
-            return await answer(request, self._admission.visitor(request))
+            return await endpoint(request, self._admission.visitor(request))
 
         return admitted
 
     async def _live(self, request: Request, visitor: Visitor) -> Response:
         names = request.query_params.get("parts", "").split(",")
-        if not self._feeds.knows(names):
+        if not self._feeds.has_parts(names):
             raise HTTPException(404, "unknown name in the parts parameter")
         if self._feeds.is_full:
             raise HTTPException(503, "too many browsers are connected to this node: use another node")
         return StreamingResponse(self._feeds.stream(names, visitor), headers=UNBUFFERED, media_type="text/event-stream")
 
     async def _list(self, request: Request, visitor: Visitor) -> Response:
-        look = LISTS.get(request.path_params["name"])
-        if look is None:
+        query = LISTS.get(request.path_params["name"])
+        if query is None:
             raise HTTPException(404, "unknown list")
-        return JSONResponse(await look(await self._calls.client(visitor), request.query_params))
+        return JSONResponse(await query(await self._calls.client(visitor), request.query_params))
 
     async def _act(self, request: Request) -> Response:
         """Run an action and stream a JSON line per step, with "told" or "error". It may cover a million tasks."""
         visitor = self._admission.visitor(request, Role.OPERATE)
-        asked = await _body(request)
-        act = ACTS.get(str(asked.get("act")))
+        params = await _body(request)
+        act = ACTIONS.get(str(params.get("act")))
         if act is None:
             raise HTTPException(404, "unknown action")
-        _log.info("page_act act=%s who=%s on=%s", asked["act"], visitor.name, subject_of(asked))
-        told = act(await self._calls.client(visitor), asked, visitor.name)
-        return StreamingResponse(self._steps(told), headers=UNBUFFERED, media_type="application/x-ndjson")
+        _log.info("page_act act=%s who=%s on=%s", params["act"], visitor.name, parameters_for_log(params))
+        messages = act(await self._calls.client(visitor), params, visitor.name)
+        return StreamingResponse(self._stream_progress(messages), headers=UNBUFFERED, media_type="application/x-ndjson")
 
-    async def _steps(self, told: Told) -> AsyncIterator[str]:
+    async def _stream_progress(self, messages: Messages) -> AsyncIterator[str]:
         try:
-            async for sentence in told:
-                yield json.dumps({"told": sentence}) + "\n"
+            async for message in messages:
+                yield json.dumps({"told": message}) + "\n"
         except QuorateError as error:
             yield json.dumps({"error": str(error)}) + "\n"
         finally:
-            self._calls.forget()
+            self._calls.clear_cache()
             self._feeds.refresh()
 
 
-def _described(visitor: Visitor) -> dict[str, Any]:
+def _session_json(visitor: Visitor) -> dict[str, Any]:
     return {"name": visitor.name, "may_act": visitor.may_act, "has_token": bool(visitor.token)}
 
 
-async def _alive(_request: Request) -> Response:
+async def _liveness(_request: Request) -> Response:
     return PlainTextResponse("ok\n")
 
 
@@ -180,12 +180,12 @@ async def _body(request: Request) -> dict[str, Any]:
     return found
 
 
-async def _refuse(_request: Request, error: Exception) -> Response:
+async def _http_error(_request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException), "registered for it alone"
     return PlainTextResponse(f"{error.detail}\n", error.status_code, error.headers)
 
 
-async def _say_error(_request: Request, error: Exception) -> Response:
+async def _cluster_error(_request: Request, error: Exception) -> Response:
     return PlainTextResponse(f"{error}\n", 503)
 
 

@@ -1,7 +1,8 @@
-"""Streams the live parts of the web UI. A part is built once for all its readers, and only while it has any (shell).
+"""Streams the live data of the web UI to browsers, as server-sent events (shell).
 
-An expensive part is built less often, so that a cluster of fifty nodes costs this node no more than one of three. A
-slow reader skips intermediate states and gets the newest.
+A *part* is one section of that data, such as the lanes, and a *reader* is a connected browser. A part is built once for
+all its readers, and only while it has any. An expensive part is built less often, so that a cluster of fifty nodes
+costs this node no more than one of three. A slow reader skips intermediate states and gets the newest.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from quorate.cluster.web.snapshots import Json
 from quorate.consensus import ConsensusError
 from quorate.executor.errors import ExecutorError
 
-COST_SHARE = 0.02  # the share of a core that one part may use
-SILENCE_S = 15.0  # keepalive interval; without it, a disconnected reader would go unnoticed
+CPU_SHARE = 0.02  # the share of a core that one part may use
+KEEPALIVE_S = 15.0  # keepalive interval; without it, a disconnected reader would go unnoticed
 READERS_MAX = 100
 
 _log = logging.getLogger(__name__)
@@ -36,19 +37,19 @@ class Part:
 
 
 class _Feed:
-    """The newest state of one part. Each update sets `has_news` and replaces it with a new event."""
+    """The newest state of one part. Each update sets `updated` and replaces it with a new event."""
 
     def __init__(self) -> None:
         self.readers = 0
         self.newest = ""
-        self.has_news = asyncio.Event()
-        self.is_wanted = asyncio.Event()  # set to request an early update
+        self.updated = asyncio.Event()
+        self.refresh_requested = asyncio.Event()  # set to request an early update
         self.task: asyncio.Task[None] | None = None
 
-    def tell(self, text: str) -> None:
+    def publish(self, text: str) -> None:
         self.newest = text
-        self.has_news.set()
-        self.has_news = asyncio.Event()
+        self.updated.set()
+        self.updated = asyncio.Event()
 
 
 class Feeds:
@@ -65,71 +66,71 @@ class Feeds:
         """Whether the limit on readers is reached. Each reader holds a connection."""
         return self._readers >= READERS_MAX
 
-    def knows(self, names: Sequence[str]) -> bool:
+    def has_parts(self, names: Sequence[str]) -> bool:
         return bool(names) and set(names) <= self._parts.keys()
 
     def refresh(self) -> None:
         """Update all feeds now, so that a visitor sees the effect of an action."""
         for feed in self._feeds.values():
-            feed.is_wanted.set()
+            feed.refresh_requested.set()
 
     def close(self) -> None:
         """End all streams."""
         self._is_closed = True
         for feed in self._feeds.values():
-            feed.tell(feed.newest)
+            feed.publish(feed.newest)
 
     async def stream(self, names: Sequence[str], visitor: Visitor) -> AsyncIterator[str]:
         """Yield server-sent events, each named after its part, until the reader disconnects."""
         self._readers += 1
-        feeds = {name: self._join(name, visitor) for name in dict.fromkeys(names)}
+        feeds = {name: self._subscribe(name, visitor) for name in dict.fromkeys(names)}
         try:
             sent: dict[str, str] = {}
             while not self._is_closed:
-                coming = [feed.has_news for feed in feeds.values()]
+                update_events = [feed.updated for feed in feeds.values()]
                 for name, feed in feeds.items():
                     if feed.newest and feed.newest is not sent.get(name):
                         sent[name] = feed.newest
                         yield f"event: {name}\ndata: {feed.newest}\n\n"
-                news = [asyncio.create_task(one.wait()) for one in coming]
+                waiters = [asyncio.create_task(event.wait()) for event in update_events]
                 try:
-                    done, _ = await asyncio.wait(news, timeout=SILENCE_S, return_when=asyncio.FIRST_COMPLETED)
+                    done, _ = await asyncio.wait(waiters, timeout=KEEPALIVE_S, return_when=asyncio.FIRST_COMPLETED)
                 finally:
-                    for waiting in news:
-                        waiting.cancel()
+                    for waiter in waiters:
+                        waiter.cancel()
                 if not done:
                     yield ": still here\n\n"
         finally:
             self._readers -= 1
             for name, feed in feeds.items():
-                self._leave(name, feed)
+                self._unsubscribe(name, feed)
 
-    def _join(self, name: str, visitor: Visitor) -> _Feed:
+    def _subscribe(self, name: str, visitor: Visitor) -> _Feed:
         feed = self._feeds.setdefault(name, _Feed())
         feed.readers += 1
         if feed.task is None:
-            feed.task = asyncio.create_task(self._go_on(feed, self._parts[name], visitor), name=f"feed-{name}")
+            feed.task = asyncio.create_task(self._update_loop(feed, self._parts[name], visitor), name=f"feed-{name}")
         return feed
 
-    def _leave(self, name: str, feed: _Feed) -> None:
+    def _unsubscribe(self, name: str, feed: _Feed) -> None:
         feed.readers -= 1
         if not feed.readers:
             assert feed.task is not None, "it has had a reader"
             feed.task.cancel()
             self._feeds.pop(name, None)
 
-    async def _go_on(self, feed: _Feed, part: Part, visitor: Visitor) -> None:
+    async def _update_loop(self, feed: _Feed, part: Part, visitor: Visitor) -> None:
         while True:
             began_s = time.thread_time()
             try:
-                told = await part.make(visitor)
+                data = await part.make(visitor)
             except (QuorateError, ConsensusError, ExecutorError) as error:
-                told = {"error": str(error)}
+                data = {"error": str(error)}
             except Exception as error:  # a bug: log it and keep the page working
                 _log.exception("page_part_failed")
-                told = {"error": f"could not load this part of the page: {type(error).__name__}"}
-            feed.tell(json.dumps({"at_ms": int(time.time() * 1000), **told}))
-            feed.is_wanted.clear()
+                data = {"error": f"could not load this part of the page: {type(error).__name__}"}
+            feed.publish(json.dumps({"at_ms": int(time.time() * 1000), **data}))
+            feed.refresh_requested.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout(max(part.every_s, (time.thread_time() - began_s) / COST_SHARE)):
-                    await feed.is_wanted.wait()
+                async with asyncio.timeout(max(part.every_s, (time.thread_time() - began_s) / CPU_SHARE)):
+                    await feed.refresh_requested.wait()

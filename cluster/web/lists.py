@@ -23,31 +23,31 @@ from quorate.executor import PayloadError, decode_arguments
 
 SHOWN_MAX = 200
 UNFINISHED_SHOWN = 50
-LOOK_S = 5.0
-RESULT_S = 2.0
-COMING = 3
+SEARCH_TIMEOUT_S = 5.0
+RESULT_TIMEOUT_S = 2.0
+NEXT_FIRINGS = 3
 TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and output
 
-Asked = Mapping[str, str]
+QueryParams = Mapping[str, str]
 
 
-async def runs(client: AsyncClient, asked: Asked) -> Json:
+async def runs(client: AsyncClient, params: QueryParams) -> Json:
     """Return recently finished runs, newest first, and the `cursor` at which to continue."""
-    deadline = time.monotonic() + LOOK_S
-    chosen = TaskFilter(
-        handler=asked.get("handler", ""),
-        state=asked.get("state", ""),
-        error=asked.get("error", ""),
-        since_ms=_moment(asked, "since_ms"),
+    deadline = time.monotonic() + SEARCH_TIMEOUT_S
+    task_filter = TaskFilter(
+        handler=params.get("handler", ""),
+        state=params.get("state", ""),
+        error=params.get("error", ""),
+        since_ms=_time_ms(params, "since_ms"),
     )
     found, left_out = list[RunView](), 0
-    async for page in client.history(chosen, cursor=asked.get("cursor", ""), limit=SHOWN_MAX):
+    async for page in client.history(task_filter, cursor=params.get("cursor", ""), limit=SHOWN_MAX):
         found += page.runs
         left_out += page.left_out
         if len(found) >= SHOWN_MAX or time.monotonic() >= deadline:
             break
     return {
-        "runs": [_run(one) for one in found],
+        "runs": [_run_json(view) for view in found],
         "cursor": page.cursor,
         "back_to_ms": page.back_to_ms,
         "left_out": left_out,
@@ -55,86 +55,86 @@ async def runs(client: AsyncClient, asked: Asked) -> Json:
     }
 
 
-async def task(client: AsyncClient, asked: Asked) -> Json:
+async def task(client: AsyncClient, params: QueryParams) -> Json:
     """Return everything that is known about one task."""
-    key = key_of(asked.get("key", ""))
-    zone = asked.get("zone_s", "")
+    key = key_of(params.get("key", ""))
+    zone = params.get("zone_s", "")
     zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
     view, status = await client.explain(key, zone_s=zone_s), await client.status(key)
-    found: Json = {
+    details: Json = {
         "key": str(key),
         "state": view.state,
         "handler": view.handler,
         "submitted_ms": view.submitted_ms,
-        "whys": [one.sentence for one in view.whys],
-        "runs": [_run(one) for one in reversed(view.runs)],
+        "whys": [why.sentence for why in view.whys],
+        "runs": [_run_json(one) for one in reversed(view.runs)],
         "node": status.node,
         "due_ms": status.due_ms,
-        "traceback": _short(view.traceback),
+        "traceback": _truncated(view.traceback),
         "arguments": None if view.arguments is None else arguments_text(view.arguments),
         "progress": None if status.progress is None else asdict(status.progress),
     }
     with suppress(QuorateError):
         output = await client.output(key)
-        found["output"] = None if output is None else {"node": output.node, "text": _short(output.text)}
+        details["output"] = None if output is None else {"node": output.node, "text": _truncated(output.text)}
     match status.state:
         case TaskState.DONE:
             try:
-                found["result"] = as_text(await client.result(key, RESULT_S))
+                details["result"] = as_text(await client.result(key, RESULT_TIMEOUT_S))
             except QuorateError as error:
-                found["no_result"] = str(error)
+                details["no_result"] = str(error)
         case TaskState.DEAD:
             async for page in client.dead(DeadFilter(keys=(key,)), with_arguments=True):
-                found |= next(({"dead": _dead(one)} for one in page.tasks), {})
-            if found.get("dead", {}).get("settled"):
-                found["whys"] = [one.sentence for one in view.whys if one.code != "advice"]  # it offers a retry
+                details |= next(({"dead": _dead_json(view)} for view in page.tasks), {})
+            if details.get("dead", {}).get("settled"):
+                details["whys"] = [why.sentence for why in view.whys if why.code != "advice"]  # it offers a retry
         case TaskState.IN_DOUBT:
             async for doubts in client.doubts([key], with_tasks=True):
-                found |= next(({"doubt": _doubt(one)} for one in doubts.doubts), {})
-    return found
+                details |= next(({"doubt": _doubt_json(entry)} for entry in doubts.doubts), {})
+    return details
 
 
-async def dead(client: AsyncClient, asked: Asked) -> Json:
+async def dead(client: AsyncClient, params: QueryParams) -> Json:
     """Return the newest matching dead tasks among the `looked` of `total` records that were scanned in time."""
-    deadline = time.monotonic() + LOOK_S
+    deadline = time.monotonic() + SEARCH_TIMEOUT_S
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
     looked = total = 0
-    async for page in client.dead(dead_filter(asked), with_arguments=True):
-        for one in page.tasks:
-            if (name := one.key or one.place) in seen:
+    async for page in client.dead(dead_filter(params), with_arguments=True):
+        for view in page.tasks:
+            if (name := view.key or view.place) in seen:
                 continue
             seen.add(name)
-            (heappush if len(heap) < SHOWN_MAX else heappushpop)(heap, (one.died_ms, len(seen), one))
+            (heappush if len(heap) < SHOWN_MAX else heappushpop)(heap, (view.died_ms, len(seen), view))
         looked, total = page.looked, page.total
         if time.monotonic() >= deadline:
             break
     return {
-        "tasks": [_dead(one) for _, _, one in sorted(heap, reverse=True)],
+        "tasks": [_dead_json(one) for _, _, one in sorted(heap, reverse=True)],
         "count": len(seen),
         "looked": looked,
         "total": total,
     }
 
 
-async def delayed(client: AsyncClient, asked: Asked) -> Json:
+async def delayed(client: AsyncClient, params: QueryParams) -> Json:
     """Return the delayed tasks that are due soonest."""
-    page = await client.delayed(asked.get("handler", ""), limit=SHOWN_MAX)
-    return {**asdict(page), "tasks": [{**asdict(one), "key": str(one.key)} for one in page.tasks]}
+    page = await client.delayed(params.get("handler", ""), limit=SHOWN_MAX)
+    return {**asdict(page), "tasks": [{**asdict(view), "key": str(view.key)} for view in page.tasks]}
 
 
-async def unfinished(client: AsyncClient, asked: Asked) -> Json:
+async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
     """Return one page of the tasks in a state, and the `cursor` at which to continue."""
-    deadline, state = time.monotonic() + LOOK_S, asked.get("state", "waiting")
-    chosen = {name: asked.get(name, "") for name in ("handler", "tenant", "cursor")}
-    async for page in client.unfinished(state, with_arguments=True, limit=UNFINISHED_SHOWN, **chosen):
+    deadline, state = time.monotonic() + SEARCH_TIMEOUT_S, params.get("state", "waiting")
+    filters = {name: params.get(name, "") for name in ("handler", "tenant", "cursor")}
+    async for page in client.unfinished(state, with_arguments=True, limit=UNFINISHED_SHOWN, **filters):
         if page.tasks or time.monotonic() >= deadline:
             break
-    tasks = [_unfinished(one) for one in page.tasks]
+    tasks = [_unfinished_json(view) for view in page.tasks]
     return {"state": state, "tasks": tasks, "cursor": page.cursor, "is_complete": page.is_complete}
 
 
-async def doubts(client: AsyncClient, asked: Asked) -> Json:
+async def doubts(client: AsyncClient, params: QueryParams) -> Json:
     """Return the oldest tasks in doubt, and the possible double effects."""
     found: list[DoubtView] = []
     total = 0
@@ -145,27 +145,27 @@ async def doubts(client: AsyncClient, asked: Asked) -> Json:
             break
     overtaken = await client.overtaken()
     return {
-        "tasks": [_doubt(one) for one in found[:SHOWN_MAX]],
+        "tasks": [_doubt_json(view) for view in found[:SHOWN_MAX]],
         "total": total,
-        "overtaken": [{**asdict(one), "key": str(one.key)} for one in overtaken.overtaken[:SHOWN_MAX]],
+        "overtaken": [{**asdict(entry), "key": str(entry.key)} for entry in overtaken.overtaken[:SHOWN_MAX]],
         "overtaken_total": overtaken.total,
     }
 
 
-async def schedules(client: AsyncClient, asked: Asked) -> Json:
+async def schedules(client: AsyncClient, params: QueryParams) -> Json:
     return {
         "schedules": [
             {**asdict(one), "last_key": str(one.last_key), "arguments": arguments_text(one.arguments)}
-            for one in await client.schedules.list(coming=COMING)
+            for one in await client.schedules.list(coming=NEXT_FIRINGS)
         ]
     }
 
 
-async def limits(client: AsyncClient, asked: Asked) -> Json:
+async def limits(client: AsyncClient, params: QueryParams) -> Json:
     return asdict(await client.limits())
 
 
-LISTS: Mapping[str, Callable[[AsyncClient, Asked], Awaitable[Json]]] = {
+LISTS: Mapping[str, Callable[[AsyncClient, QueryParams], Awaitable[Json]]] = {
     "runs": runs,
     "task": task,
     "dead": dead,
@@ -184,17 +184,17 @@ def key_of(text: str) -> int:
     return key
 
 
-def dead_filter(asked: Asked) -> DeadFilter:
+def dead_filter(params: QueryParams) -> DeadFilter:
     return DeadFilter(
-        handler=asked.get("handler", ""),
-        error=asked.get("error", ""),
-        outcome=asked.get("outcome", ""),
-        since_ms=_moment(asked, "since_ms"),
+        handler=params.get("handler", ""),
+        error=params.get("error", ""),
+        outcome=params.get("outcome", ""),
+        since_ms=_time_ms(params, "since_ms"),
     )
 
 
-def _moment(asked: Asked, name: str) -> int:
-    text = asked.get(name, "")
+def _time_ms(params: QueryParams, name: str) -> int:
+    text = params.get(name, "")
     return int(text[:20]) if text.isascii() and text.isdecimal() else 0
 
 
@@ -206,33 +206,33 @@ def arguments_text(arguments: bytes | None) -> str:
         args, kwargs = decode_arguments(arguments)
     except PayloadError as error:
         return f"({error})"
-    return _short(", ".join([*map(as_text, args), *(f"{name}={as_text(value)}" for name, value in kwargs.items())]))
+    return _truncated(", ".join([*map(as_text, args), *(f"{name}={as_text(value)}" for name, value in kwargs.items())]))
 
 
 def as_text(value: Any) -> str:
-    return _short(json.dumps(value, default=str, ensure_ascii=False))
+    return _truncated(json.dumps(value, default=str, ensure_ascii=False))
 
 
-def _short(text: str) -> str:
+def _truncated(text: str) -> str:
     if len(text) <= TEXT_CHARACTERS_MAX:
         return text
     return f"{text[:TEXT_CHARACTERS_MAX]}... ({len(text) - TEXT_CHARACTERS_MAX:,} more characters)"
 
 
-def _run(one: RunView) -> Json:
-    return {**asdict(one), "key": str(one.key)}
+def _run_json(view: RunView) -> Json:
+    return {**asdict(view), "key": str(view.key)}
 
 
-def _dead(one: DeadView) -> Json:
-    names = {"key": str(one.key), "retry_of": str(one.retry_of), "retried_as": str(one.retried_as)}
-    return {**asdict(one), **names, "arguments": arguments_text(one.arguments)}
+def _dead_json(view: DeadView) -> Json:
+    names = {"key": str(view.key), "retry_of": str(view.retry_of), "retried_as": str(view.retried_as)}
+    return {**asdict(view), **names, "arguments": arguments_text(view.arguments)}
 
 
-def _unfinished(one: UnfinishedView) -> Json:
-    arguments = "(too large to list)" if one.arguments is None else arguments_text(one.arguments)
-    shown = {name: value for name, value in asdict(one).items() if name != "metadata"}
-    return {**shown, "key": str(one.key), "arguments": arguments}
+def _unfinished_json(view: UnfinishedView) -> Json:
+    arguments = "(too large to list)" if view.arguments is None else arguments_text(view.arguments)
+    shown = {name: value for name, value in asdict(view).items() if name != "metadata"}
+    return {**shown, "key": str(view.key), "arguments": arguments}
 
 
-def _doubt(one: DoubtView) -> Json:
-    return {**asdict(one), "key": str(one.key), "arguments": arguments_text(one.arguments)}
+def _doubt_json(view: DoubtView) -> Json:
+    return {**asdict(view), "key": str(view.key), "arguments": arguments_text(view.arguments)}

@@ -20,35 +20,35 @@ HOUR_MS = 3_600_000
 
 def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     async def summary(visitor: Visitor) -> Json:
-        own, now_ms = await calls.own(), int(time.time() * 1000)
-        nodes, lanes = await calls.each(visitor, "View"), await calls.each(visitor, "Lanes")
-        handlers = _there(await calls.each(visitor, "Handlers"))
+        local_view, now_ms = await calls.local_view(), int(time.time() * 1000)
+        nodes, lanes = await calls.call_all(visitor, "View"), await calls.call_all(visitor, "Lanes")
+        handlers = _values(await calls.call_all(visitor, "Handlers"))
         found = alarms(nodes, lanes, next(iter(handlers), None), calls.machines(visitor), now_ms)
-        return {"node": own.name, "alarms": [asdict(one) for one in found]}
+        return {"node": local_view.name, "alarms": [asdict(alarm) for alarm in found]}
 
     async def cluster(visitor: Visitor) -> Json:
-        lanes = _there(await calls.each(visitor, "Lanes"))
+        lanes = _values(await calls.call_all(visitor, "Lanes"))
         newest = max(lanes, key=lambda view: view.backlog_ms, default=None)
-        return snapshots.cluster(await calls.each(visitor, "View"), () if newest is None else newest.backlog)
+        return snapshots.cluster(await calls.call_all(visitor, "View"), () if newest is None else newest.backlog)
 
     async def history(visitor: Visitor) -> Json:
         began_ms = int(time.time() * 1000) - HOUR_MS
-        runs = _there(await calls.each(visitor, "Runs", after_ms=began_ms))
+        runs = _values(await calls.call_all(visitor, "Runs", after_ms=began_ms))
         # This is slow with fifty nodes, and must not block the probes.
         return await asyncio.to_thread(snapshots.history, runs)
 
     async def lanes(visitor: Visitor) -> Json:
-        return snapshots.lanes(await calls.each(visitor, "Lanes", with_reasons=True))
+        return snapshots.lanes(await calls.call_all(visitor, "Lanes", with_reasons=True))
 
     async def queues(visitor: Visitor) -> Json:
         return asdict(await (await calls.client(visitor)).queues())
 
     async def handlers(visitor: Visitor) -> Json:
-        runs = _there(await calls.each(visitor, "Runs", after_ms=int(time.time() * 1000)))
+        runs = _values(await calls.call_all(visitor, "Runs", after_ms=int(time.time() * 1000)))
         client = await calls.client(visitor)
-        sources = _there(await calls.each(visitor, "Handlers"))
-        own = await calls.own()
-        names = {own.peer: own.name} | {one.peer: one.name for one in own.peers if one.name}
+        sources = _values(await calls.call_all(visitor, "Handlers"))
+        local_view = await calls.local_view()
+        names = {local_view.peer: local_view.name} | {peer.peer: peer.name for peer in local_view.peers if peer.name}
         return snapshots.handlers(runs, await client.labels(), sources, await client.limits(), names)
 
     return {
@@ -61,5 +61,5 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     }
 
 
-def _there(said: Sequence[NodeResponse[Any]]) -> list[Any]:
-    return [one.value for one in said if one.value is not None]
+def _values(responses: Sequence[NodeResponse[Any]]) -> list[Any]:
+    return [response.value for response in responses if response.value is not None]

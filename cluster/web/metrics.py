@@ -27,10 +27,10 @@ from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
 from quorate.executor.histogram import EDGES_S
 
-OLD_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
+STALE_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
 QUEUES_MAX = 200  # the handlers with the most tasks
 
-BY_HANDLER = {
+HANDLER_COUNTERS = {
     "submitted": "Tasks accepted by this node.",
     "started": "Runs started on this node, including retries.",
     "done": "Runs that succeeded.",
@@ -38,7 +38,7 @@ BY_HANDLER = {
     "retried": "Failed runs that will be retried.",
     "dead": "Tasks that failed permanently.",
 }
-DISPATCH = {
+DISPATCH_COUNTERS = {
     "passed_on": ("quorate_lent_tasks", "Tasks that this node lent to other nodes."),
     "borrowed": ("quorate_borrowed_tasks", "Tasks that this node borrowed from other nodes."),
     "copied_forward": (
@@ -74,17 +74,17 @@ class _NodeCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         now_ms = int(time.time() * 1000)
-        yield from _of_node(self._answers.view())
-        yield from _of_lanes(self._answers.lanes(with_reasons=False), now_ms)
-        yield from _of_queues(self._answers.queues(), now_ms)
-        yield from _of_runs(self._answers.runs(after_ms=now_ms))
+        yield from _node_metrics(self._answers.view())
+        yield from _lane_metrics(self._answers.lanes(with_reasons=False), now_ms)
+        yield from _queue_metrics(self._answers.queues(), now_ms)
+        yield from _run_metrics(self._answers.runs(after_ms=now_ms))
 
 
 def _gauge(name: str, text: str, value: float, unit: str = "") -> Metric:
     return GaugeMetricFamily(name, text, value=value, unit=unit)
 
 
-def _of_node(node: NodeView) -> Iterator[Metric]:
+def _node_metrics(node: NodeView) -> Iterator[Metric]:
     counters = node.counters
     yield InfoMetricFamily(
         "quorate_node", "Name and version of this node.", value={"name": node.name, "version": node.version}
@@ -113,7 +113,7 @@ def _of_node(node: NodeView) -> Iterator[Metric]:
         f"Runs that may have duplicated an effect. {CLUSTER}",
         value=counters["double_effects"],
     )
-    for counter, (name, text) in DISPATCH.items():
+    for counter, (name, text) in DISPATCH_COUNTERS.items():
         yield CounterMetricFamily(name, text, value=counters.get(counter, 0))
     yield _gauge("quorate_index_bytes", "Estimated size of this node's task index.", counters.get("index_bytes", 0))
     yield _gauge(
@@ -130,14 +130,14 @@ def _connected(node: NodeView) -> int:
     return 1 + sum(peer.connected for peer in node.peers)
 
 
-def _of_lanes(view: LanesView, now_ms: int) -> Iterator[Metric]:
+def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
     def by_lane(name: str, text: str, value: Callable[[str], float], lanes: Sequence[str] = LANES) -> Metric:
         family = GaugeMetricFamily(name, text, labels=["lane"])
         for lane in lanes:
             family.add_metric([lane], value(lane))
         return family
 
-    lanes, backlog = {one.lane: one for one in view.lanes}, {one.lane: one for one in view.backlog}
+    lanes, backlog = {lane.lane: lane for lane in view.lanes}, {entry.lane: entry for entry in view.backlog}
     yield by_lane(
         "quorate_lane_waiting_tasks", "Queued tasks in this node's partitions.", lambda lane: lanes[lane].waiting
     )
@@ -149,7 +149,7 @@ def _of_lanes(view: LanesView, now_ms: int) -> Iterator[Metric]:
         lambda lane: _age_s(lanes[lane].waits_since_ms, now_ms),
     )
     yield by_lane("quorate_lane_paused", f"1 if the lane is paused. {CLUSTER}", lambda lane: backlog[lane].paused)
-    if now_ms - view.backlog_ms < OLD_S * 1000:
+    if now_ms - view.backlog_ms < STALE_S * 1000:
         yield by_lane(
             "quorate_kafka_lag_tasks",
             f"Unfinished tasks in Kafka, including running ones. {CLUSTER}",
@@ -159,44 +159,44 @@ def _of_lanes(view: LanesView, now_ms: int) -> Iterator[Metric]:
         yield _gauge(
             "quorate_work_left_seconds",
             f"Estimated time for one worker to finish the backlog, for autoscalers; 0 only when idle. {CLUSTER}",
-            sum(one.work_s for one in view.backlog),
+            sum(entry.work_s for entry in view.backlog),
         )
     workers = GaugeMetricFamily("quorate_workers", "Worker processes of this node.", labels=["form"])
     memory = GaugeMetricFamily(
         "quorate_workers_memory_bytes", "Resident memory of the worker processes.", labels=["form"]
     )
-    for form in sorted({one.form for one in view.runners}):
-        runners = [one for one in view.runners if one.form == form]
+    for form in sorted({runner.form for runner in view.runners}):
+        runners = [runner for runner in view.runners if runner.form == form]
         workers.add_metric([form], len(runners))
-        memory.add_metric([form], sum(one.rss_bytes for one in runners))
+        memory.add_metric([form], sum(runner.rss_bytes for runner in runners))
     yield workers
     yield memory
 
 
-def _of_queues(view: QueuesView, now_ms: int) -> Iterator[Metric]:
-    if now_ms - view.counted_ms >= OLD_S * 1000:
+def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
+    if now_ms - view.counted_ms >= STALE_S * 1000:
         return
-    queues = sorted(view.queues, key=lambda one: one.waiting + one.running, reverse=True)[:QUEUES_MAX]
+    queues = sorted(view.queues, key=lambda queue: queue.waiting + queue.running, reverse=True)[:QUEUES_MAX]
 
     def by_handler(name: str, text: str, value: Callable[[QueueView], float]) -> Metric:
         family = GaugeMetricFamily(name, f"{text} {CLUSTER}", labels=["handler"])
-        for one in queues:
-            family.add_metric([one.handler], value(one))
+        for queue in queues:
+            family.add_metric([queue.handler], value(queue))
         return family
 
-    yield by_handler("quorate_queue_waiting_tasks", "Tasks that are due and not running.", lambda one: one.waiting)
-    yield by_handler("quorate_queue_running_tasks", "Tasks that are running.", lambda one: one.running)
+    yield by_handler("quorate_queue_waiting_tasks", "Tasks that are due and not running.", lambda queue: queue.waiting)
+    yield by_handler("quorate_queue_running_tasks", "Tasks that are running.", lambda queue: queue.running)
     yield by_handler(
         "quorate_queue_oldest_waiting_seconds",
         "Age of the oldest waiting task; 0 if there is none.",
-        lambda one: _age_s(one.since_ms, now_ms),
+        lambda queue: _age_s(queue.since_ms, now_ms),
     )
     blocked = GaugeMetricFamily(
         "quorate_queue_blocked", f"1 while the reason holds back waiting tasks. {CLUSTER}", labels=["handler", "reason"]
     )
-    for one in queues:
-        if one.reason:
-            blocked.add_metric([one.handler, one.reason], 1)
+    for queue in queues:
+        if queue.reason:
+            blocked.add_metric([queue.handler, queue.reason], 1)
     yield blocked
 
 
@@ -204,11 +204,11 @@ def _age_s(since_ms: int, now_ms: int) -> float:
     return max(0, now_ms - since_ms) / 1000 if since_ms else 0.0
 
 
-def _of_runs(view: RunsView) -> Iterator[Metric]:
-    for what, text in BY_HANDLER.items():
-        family = CounterMetricFamily(f"quorate_tasks_{what}", text, labels=["handler"])
-        for one in view.handlers:
-            family.add_metric([one.handler], getattr(one, what))
+def _run_metrics(view: RunsView) -> Iterator[Metric]:
+    for counter, text in HANDLER_COUNTERS.items():
+        family = CounterMetricFamily(f"quorate_tasks_{counter}", text, labels=["handler"])
+        for handler in view.handlers:
+            family.add_metric([handler.handler], getattr(handler, counter))
         yield family
     runs = HistogramMetricFamily("quorate_run_duration_seconds", "Duration of runs.", labels=["handler"])
     waits = HistogramMetricFamily(
@@ -216,16 +216,18 @@ def _of_runs(view: RunsView) -> Iterator[Metric]:
         "Time from when a task was stored, or became due, until it was sent to a worker.",
         labels=["handler"],
     )
-    for one in view.handlers:
-        _add(runs, one, one.run_counts, one.run_sum_s)
-        _add(waits, one, one.wait_counts, one.wait_sum_s)
+    for handler in view.handlers:
+        _add_histogram(runs, handler, handler.run_counts, handler.run_sum_s)
+        _add_histogram(waits, handler, handler.wait_counts, handler.wait_sum_s)
     yield runs
     yield waits
 
 
-def _add(family: HistogramMetricFamily, one: HandlerRunsView, counts: Sequence[int], sum_s: float) -> None:
-    buckets, below = [], 0
+def _add_histogram(
+    family: HistogramMetricFamily, handler_runs: HandlerRunsView, counts: Sequence[int], sum_s: float
+) -> None:
+    buckets, cumulative = [], 0
     for edge_s, count in zip((*map(str, EDGES_S), "+Inf"), counts, strict=True):
-        below += count
-        buckets.append((edge_s, below))
-    family.add_metric([one.handler], buckets, sum_s)
+        cumulative += count
+        buckets.append((edge_s, cumulative))
+    family.add_metric([handler_runs.handler], buckets, sum_s)

@@ -24,8 +24,8 @@ from quorate.cluster.web.page_access import Visitor
 from quorate.consensus import TlsFiles
 from quorate.executor.remote_workers.access import Access
 
-ANSWER_S = 2.0
-KEPT_S = 1.5
+NODE_TIMEOUT_S = 2.0
+CACHE_S = 1.5
 TIMEOUT_S = 10.0
 MACHINES_EVERY_S = 60.0
 
@@ -48,77 +48,84 @@ class NodeCalls:
     def __init__(self, settings: NodeSettings, answers: NodeAnswers) -> None:
         self._settings, self._answers = settings, answers
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
-        self._files = files
+        self._tls_files = files
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
         self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}
         self._machines: Sequence[MachineView] = ()
         self._machines_until_s = 0.0
-        self._kept: dict[tuple[Any, ...], tuple[float, asyncio.Task[Any]]] = {}
+        self._cache: dict[tuple[Any, ...], tuple[float, asyncio.Task[Any]]] = {}
 
-    async def own(self) -> NodeView:
+    async def local_view(self) -> NodeView:
         """Return the local node's report on itself and its peers."""
-        own: NodeView = await self._once(("own",), lambda: asyncio.to_thread(self._answers.view))
-        return own
+        local: NodeView = await self._cached(("own",), lambda: asyncio.to_thread(self._answers.view))
+        return local
 
-    async def each(self, visitor: Visitor, call: str, /, **fields: Any) -> list[NodeResponse[Any]]:
+    async def call_all(self, visitor: Visitor, call: str, /, **fields: Any) -> list[NodeResponse[Any]]:
         """Make a call to every member. The local node's response comes first, then the others by name."""
-        said: list[NodeResponse[Any]] = await self._once(
-            (visitor.token, call, *fields.items()), lambda: self._ask_each(visitor, call, fields)
+        responses: list[NodeResponse[Any]] = await self._cached(
+            (visitor.token, call, *fields.items()), lambda: self._call_members(visitor, call, fields)
         )
-        return said
+        return responses
 
     async def client(self, visitor: Visitor) -> AsyncClient:
         """Return a client that uses the local node and fails over to the others."""
-        addresses = [one.api for one in _members(await self.own()) if one.api]
-        known = self._clients.get(visitor.token)
-        if known is None or known[0] != addresses:
-            shown: dict[str, Any] = {"token": visitor.token}
-            if self._files is not None:
-                shown["ca"] = self._files.ca
+        addresses = [member.api for member in _members(await self.local_view()) if member.api]
+        cached = self._clients.get(visitor.token)
+        if cached is None or cached[0] != addresses:
+            credentials: dict[str, Any] = {"token": visitor.token}
+            if self._tls_files is not None:
+                credentials["ca"] = self._tls_files.ca
                 if not visitor.token:
-                    shown["certificate"] = self._files.certificate
-            known = addresses, AsyncClient(",".join(addresses), timeout_s=TIMEOUT_S, **shown)
-            self._clients[visitor.token] = known
-        return known[1]
+                    credentials["certificate"] = self._tls_files.certificate
+            cached = addresses, AsyncClient(",".join(addresses), timeout_s=TIMEOUT_S, **credentials)
+            self._clients[visitor.token] = cached
+        return cached[1]
 
     def machines(self, visitor: Visitor) -> Sequence[MachineView]:
         """Return the latest machine reports. They make each node query Kafka, so they are refreshed once a minute."""
         now = time.monotonic()
         if now >= self._machines_until_s:
             self._machines_until_s = now + MACHINES_EVERY_S
-            self._looking = asyncio.create_task(self._look_around(visitor))
+            self._machines_task = asyncio.create_task(self._refresh_machines(visitor))
         return self._machines
 
-    async def _look_around(self, visitor: Visitor) -> None:
+    async def _refresh_machines(self, visitor: Visitor) -> None:
         with suppress(QuorateError):
             self._machines = await (await self.client(visitor)).machines()
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cached responses after a change."""
-        self._kept.clear()
+        self._cache.clear()
 
-    async def _once(self, key: tuple[Any, ...], ask: Any) -> Any:
+    async def _cached(self, key: tuple[Any, ...], fetch: Any) -> Any:
+        """Return the result of `fetch()`, shared by all callers with this `key` while it is pending or recent."""
         now = time.monotonic()
-        self._kept = {one: kept for one, kept in self._kept.items() if now - kept[0] < KEPT_S or not kept[1].done()}
-        if key not in self._kept:
-            self._kept[key] = now, asyncio.create_task(ask())
-        return await asyncio.shield(self._kept[key][1])
+        self._cache = {
+            cache_key: (started_s, task)
+            for cache_key, (started_s, task) in self._cache.items()
+            if now - started_s < CACHE_S or not task.done()
+        }
+        if key not in self._cache:
+            self._cache[key] = now, asyncio.create_task(fetch())
+        return await asyncio.shield(self._cache[key][1])
 
-    async def _ask_each(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[NodeResponse[Any]]:
+    async def _call_members(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[NodeResponse[Any]]:
         call = CALLS[name]
         request, channels = request_of(call, fields), self._channels_of(visitor)
 
-        async def ask(member: PeerView) -> NodeResponse[Any]:
-            shown = member.name or member.peer
+        async def call_member(member: PeerView) -> NodeResponse[Any]:
+            member_name = member.name or member.peer
             if not member.api:
-                return NodeResponse(name=shown, peer=member.peer, value=None, why="no contact since this node started")
+                return NodeResponse(
+                    name=member_name, peer=member.peer, value=None, why="no contact since this node started"
+                )
             try:
-                answer = await channels.call(member.api, name, request, ANSWER_S)
+                answer = await channels.call(member.api, name, request, NODE_TIMEOUT_S)
             except QuorateError as error:
-                return NodeResponse(name=shown, peer=member.peer, value=None, why=str(error))
-            return NodeResponse(name=shown, peer=member.peer, value=value_of(call, answer))
+                return NodeResponse(name=member_name, peer=member.peer, value=None, why=str(error))
+            return NodeResponse(name=member_name, peer=member.peer, value=value_of(call, answer))
 
-        return list(await asyncio.gather(*map(ask, _members(await self.own()))))
+        return list(await asyncio.gather(*map(call_member, _members(await self.local_view()))))
 
     def _channels_of(self, visitor: Visitor) -> AsyncChannels:
         if visitor.token not in self._channels:
@@ -126,7 +133,7 @@ class NodeCalls:
         return self._channels[visitor.token]
 
     def _access(self, token: str) -> Access | None:
-        files = self._files
+        files = self._tls_files
         if files is None:
             return Access(token=token) if token else None
         if token:
@@ -134,9 +141,9 @@ class NodeCalls:
         return Access(ca=files.ca, certificate=files.certificate, key=files.key)
 
 
-def _members(own: NodeView) -> list[PeerView]:
+def _members(local: NodeView) -> list[PeerView]:
     """Return the local node, followed by the others sorted by name."""
     return [
-        PeerView(name=own.name, peer=own.peer, api=own.api, connected=True),
-        *sorted(own.peers, key=lambda one: one.name or one.peer),
+        PeerView(name=local.name, peer=local.peer, api=local.api, connected=True),
+        *sorted(local.peers, key=lambda member: member.name or member.peer),
     ]

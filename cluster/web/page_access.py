@@ -56,7 +56,9 @@ class PageAccess:
         self, headers: Mapping[str, str], address: str, needed: Role = Role.READ, http_version: str = "1.1"
     ) -> Visitor | Refusal:
         """Admit or refuse a request that needs the role `needed`, from the client at `address`."""
-        visitor = self.known(_token(headers)) if self._callers else self._anonymous(headers, address, http_version)
+        visitor = (
+            self.authenticate(_token(headers)) if self._callers else self._anonymous(headers, address, http_version)
+        )
         if isinstance(visitor, Refusal) or needed <= Role.READ:
             return visitor
         if visitor.role < needed:
@@ -74,7 +76,7 @@ class PageAccess:
             return Refusal(status=403, why=why)
         return visitor
 
-    def known(self, token: str) -> Visitor | Refusal:
+    def authenticate(self, token: str) -> Visitor | Refusal:
         """Return the visitor who has this token, or the refusal."""
         caller = caller_of(token, self._callers)
         if caller is None:

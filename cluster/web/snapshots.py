@@ -29,18 +29,18 @@ REASONS_MAX = 100
 def cluster(nodes: Sequence[NodeResponse[NodeView]], backlog: Sequence[BacklogView]) -> Json:
     """Return the members and the backlog. A round-trip time is None if that peer is disconnected or unmeasured."""
     return {
-        "members": [_member(one) for one in nodes],
-        "backlog": [asdict(one) for one in backlog],
-        "executed": max((one.value.executed for one in nodes if one.value is not None), default=0),
+        "members": [_member(response) for response in nodes],
+        "backlog": [asdict(entry) for entry in backlog],
+        "executed": max((response.value.executed for response in nodes if response.value is not None), default=0),
     }
 
 
-def _member(said: NodeResponse[NodeView]) -> Json:
-    shown: Json = {"name": said.name, "peer": said.peer, "why": said.why}
-    node = said.value
+def _member(response: NodeResponse[NodeView]) -> Json:
+    identity: Json = {"name": response.name, "peer": response.peer, "why": response.why}
+    node = response.value
     if node is None:
-        return shown
-    return shown | {
+        return identity
+    return identity | {
         "api": node.api,
         "version": node.version,
         "pid": node.pid,
@@ -59,12 +59,14 @@ def history(runs: Iterable[RunsView]) -> Json:
     """Return the last hour's statistics across all nodes, with one column per metric."""
     periods: dict[int, Json] = {}
     for view in runs:
-        for one in view.periods:
-            sums = periods.setdefault(one.begin_ms, {"done": 0, "failed": 0, "runs": Histogram(), "waits": Histogram()})
-            sums["done"] += one.done
-            sums["failed"] += one.failed
-            sums["runs"].include(Histogram(one.run_counts))
-            sums["waits"].include(Histogram(one.wait_counts))
+        for period in view.periods:
+            sums = periods.setdefault(
+                period.begin_ms, {"done": 0, "failed": 0, "runs": Histogram(), "waits": Histogram()}
+            )
+            sums["done"] += period.done
+            sums["failed"] += period.failed
+            sums["runs"].include(Histogram(period.run_counts))
+            sums["waits"].include(Histogram(period.wait_counts))
     rows = sorted(periods.items())[:-1]  # the last period is still in progress
     return {
         "begin_ms": [begin_ms for begin_ms, _ in rows],
@@ -78,45 +80,45 @@ def history(runs: Iterable[RunsView]) -> Json:
 
 
 def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
-    there = [one.value for one in views if one.value is not None]
-    newest = max(there, key=lambda view: view.backlog_ms, default=None)
+    available = [response.value for response in views if response.value is not None]
+    newest = max(available, key=lambda view: view.backlog_ms, default=None)
     backlog = {one.lane: one for one in (() if newest is None else newest.backlog)}
     reasons = sorted(
-        ({**asdict(one), "node": view.node} for view in there for one in view.reasons),
+        ({**asdict(reason), "node": view.node} for view in available for reason in view.reasons),
         key=lambda reason: reason["at_ms"],
         reverse=True,
     )
     return {
-        "lanes": [_lane(lane, there, backlog.get(lane)) for lane in LANES],
+        "lanes": [_lane(lane, available, backlog.get(lane)) for lane in LANES],
         "beside": [asdict(one) for lane, one in backlog.items() if lane not in LANES],
         "longest": sorted(
-            ({**asdict(one), "node": view.node} for view in there for one in view.longest),
+            ({**asdict(task), "node": view.node} for view in available for task in view.longest),
             key=lambda one: one["running_s"],
             reverse=True,
         )[:LONGEST_MAX],
-        "workers": [row for view in there for row in _workers(view)],
+        "workers": [row for view in available for row in _workers(view)],
         "reasons": reasons[:REASONS_MAX],
-        "away": [{"name": one.name, "why": one.why} for one in views if one.value is None],
+        "away": [{"name": response.name, "why": response.why} for response in views if response.value is None],
     }
 
 
 def _workers(view: LanesView) -> list[Json]:
     """Group a node's workers by type and state, because there may be hundreds."""
-    alike: dict[tuple[str, bool, str], list[RunnerView]] = {}
-    for one in view.runners:
-        alike.setdefault((one.form, one.is_long, one.state), []).append(one)
+    groups: dict[tuple[str, bool, str], list[RunnerView]] = {}
+    for runner in view.runners:
+        groups.setdefault((runner.form, runner.is_long, runner.state), []).append(runner)
     return [
         {
             "node": view.node,
             "form": form,
             "is_long": is_long,
             "state": state,
-            "count": len(some),
-            "running": sum(one.running for one in some),
-            "slots": sum(one.slots for one in some),
-            "rss_bytes": sum(one.rss_bytes for one in some),
+            "count": len(runners),
+            "running": sum(runner.running for runner in runners),
+            "slots": sum(runner.slots for runner in runners),
+            "rss_bytes": sum(runner.rss_bytes for runner in runners),
         }
-        for (form, is_long, state), some in sorted(alike.items())
+        for (form, is_long, state), runners in sorted(groups.items())
     ]
 
 
@@ -144,14 +146,16 @@ def handlers(
     """Return each handler's statistics, labels and limit, and the sources. `names` maps addresses to node names."""
     parts: dict[str, list[HandlerRunsView]] = {}
     for view in runs:
-        for one in view.handlers:
-            parts.setdefault(one.handler, []).append(one)
+        for handler_runs in view.handlers:
+            parts.setdefault(handler_runs.handler, []).append(handler_runs)
     declared = {name for view in sources for source in view.sources for name in source.handlers}
     learned: dict[str, list[Json]] = {}
     for label in labels:
         learned.setdefault(label.handler, []).append({**asdict(label), "node": names.get(label.node, label.node)})
-    paused = {one.subject.removeprefix("handler:") for one in limits.paused if one.subject.startswith("handler:")}
-    numbers = {one.subject.removeprefix("handler:"): one.value for one in limits.numbers}
+    paused = {
+        change.subject.removeprefix("handler:") for change in limits.paused if change.subject.startswith("handler:")
+    }
+    concurrency_limits = {change.subject.removeprefix("handler:"): change.value for change in limits.numbers}
     return {
         "handlers": [
             {
@@ -159,7 +163,7 @@ def handlers(
                 "handler": name,
                 "is_there": name in declared,
                 "paused": name in paused,
-                "limit": numbers.get(name),
+                "limit": concurrency_limits.get(name),
                 "labels": learned.get(name, ()),
             }
             for name in sorted(declared | parts.keys())
@@ -172,24 +176,24 @@ def handlers(
 
 def _sources(views: Sequence[HandlersView]) -> list[Json]:
     """Group identical sources across nodes, which usually all have the same ones."""
-    alike: dict[tuple[str, str, str, str], list[str]] = {}
+    groups: dict[tuple[str, str, str, str], list[str]] = {}
     for view in views:
-        for one in view.sources:
-            alike.setdefault((one.name, one.version, one.state, one.why), []).append(view.node)
+        for source in view.sources:
+            groups.setdefault((source.name, source.version, source.state, source.why), []).append(view.node)
     return [
         {"name": name, "version": version, "state": state, "why": why, "nodes": nodes}
-        for (name, version, state, why), nodes in sorted(alike.items())
+        for (name, version, state, why), nodes in sorted(groups.items())
     ]
 
 
 def _sums(parts: Sequence[HandlerRunsView]) -> Json:
     runs, waits = Histogram(), Histogram()
-    for one in parts:
-        runs.include(Histogram(one.run_counts, one.run_sum_s))
-        waits.include(Histogram(one.wait_counts, one.wait_sum_s))
+    for part in parts:
+        runs.include(Histogram(part.run_counts, part.run_sum_s))
+        waits.include(Histogram(part.wait_counts, part.wait_sum_s))
     counted = ("submitted", "started", "done", "failed", "retried", "dead")
     return {
-        **{name: sum(getattr(one, name) for one in parts) for name in counted},
+        **{name: sum(getattr(part, name) for part in parts) for name in counted},
         "run_counts": runs.counts,
         "run_p50_s": runs.quantile_s(0.5),
         "run_p95_s": runs.quantile_s(0.95),

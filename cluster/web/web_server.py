@@ -24,7 +24,7 @@ from quorate.consensus import TlsFiles
 STOP_S = 5.0
 FIRST_BYTE_S = 5.0
 REQUEST_S = 10.0  # a new connection must send a request within this time
-ACCEPT_AGAIN_S = 1.0  # when there are no file descriptors left
+ACCEPT_RETRY_S = 1.0  # when there are no file descriptors left
 TLS_BYTE = b"\x16"  # the first byte of a TLS handshake
 PROBES = ("/livez", "/readyz")
 
@@ -34,11 +34,11 @@ _log = logging.getLogger(__name__)
 class WebServer:
     """Serves `app` at `address` from `start` until `stop`, over TLS if `files` is given.
 
-    `leave` is called in the event loop at shutdown, to end open streams.
+    `on_shutdown` is called in the event loop at shutdown, to end open streams.
     """
 
-    def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, leave: Callable[[], None]) -> None:
-        self._address, self._leave = address, leave
+    def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, on_shutdown: Callable[[], None]) -> None:
+        self._address, self._on_shutdown = address, on_shutdown
         self._certificate = None if files is None else RenewedContext(files)
         config = uvicorn.Config(
             app if files is None else _PlainProbes(app),
@@ -74,7 +74,7 @@ class WebServer:
         """Stop serving and wait for the thread. Idempotent."""
         if self._thread.is_alive():
             if self._loop is not None:
-                self._loop.call_soon_threadsafe(self._leave)
+                self._loop.call_soon_threadsafe(self._on_shutdown)
             self._server.should_exit = True
             self._thread.join(STOP_S)
 
@@ -96,20 +96,20 @@ class WebServer:
             self._listener.close()
 
     async def _accept(self, certificate: RenewedContext) -> None:
-        loop, welcomed = asyncio.get_running_loop(), set[asyncio.Task[None]]()
+        loop, handshakes = asyncio.get_running_loop(), set[asyncio.Task[None]]()
         self._listener.setblocking(False)
         while True:
             try:
                 connection, _ = await loop.sock_accept(self._listener)
             except OSError as error:
                 _log.warning("web_cannot_accept why=%s", error.strerror)
-                await asyncio.sleep(ACCEPT_AGAIN_S)
+                await asyncio.sleep(ACCEPT_RETRY_S)
                 continue
-            welcome = asyncio.create_task(self._welcome(connection, certificate))
-            welcomed.add(welcome)
-            welcome.add_done_callback(welcomed.discard)
+            handshake = asyncio.create_task(self._serve_connection(connection, certificate))
+            handshakes.add(handshake)
+            handshake.add_done_callback(handshakes.discard)
 
-    async def _welcome(self, connection: socket.socket, certificate: RenewedContext) -> None:
+    async def _serve_connection(self, connection: socket.socket, certificate: RenewedContext) -> None:
         loop = asyncio.get_running_loop()
 
         def protocol() -> asyncio.Protocol:
@@ -128,9 +128,9 @@ class _Connection(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self.loop.call_later(REQUEST_S, self._look)
+        self.loop.call_later(REQUEST_S, self._close_if_idle)
 
-    def _look(self) -> None:
+    def _close_if_idle(self) -> None:
         if self.cycle is None:
             self.transport.close()
 

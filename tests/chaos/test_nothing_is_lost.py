@@ -14,7 +14,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer, whole_topics_consumer
-from quorate.cluster.local.audit import judge
+from quorate.cluster.local.audit import audit_tasks
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
@@ -141,7 +141,7 @@ def test_the_leader_is_killed_under_load_and_nothing_is_lost(
     cluster.start_node(killed.name)
     stored = read_record_keys(kafka, [tasks_topic(topic_prefix)], timeout_s=30)
     executed = [status.key for status in client.statuses(keys + more) if status.state is TaskState.DONE]
-    verdict = judge(submitted=stored, executed=executed, effects=lines(effects))
+    verdict = audit_tasks(submitted=stored, executed=executed, effects=lines(effects))
     assert set(keys + more) <= set(stored)
     assert verdict.lost == 0
     assert verdict.missing_effects == 0

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import NodeSettings
-from quorate.cluster.web.acts import ACTS
+from quorate.cluster.web.actions import ACTIONS
 from quorate.cluster.web.app import WebApp
 from quorate.cluster.web.lists import LISTS
 from quorate.cluster.web.page_access import PageAccess
@@ -160,7 +160,7 @@ def _routes() -> dict[str, Any]:
     settings = NodeSettings(listen="127.0.0.1:1", data_dir=Path("unused"))
     routes = WebApp(settings, None, PageAccess((), is_local=True)).app._app.routes
     paths = {route.path: dict.fromkeys(sorted(getattr(route, "methods", ["GET"])), "served") for route in routes}
-    return {"paths": paths, "lists": dict.fromkeys(LISTS, "served"), "acts": dict.fromkeys(ACTS, "served")}
+    return {"paths": paths, "lists": dict.fromkeys(LISTS, "served"), "acts": dict.fromkeys(ACTIONS, "served")}
 
 
 def _metrics() -> dict[str, Any]:

@@ -198,7 +198,7 @@ def find_over_limit(history: History) -> list[Violation]:
 
 
 def find_out_of_order(history: History) -> list[Violation]:
-    """Find runs that overlapped or overtook an earlier task with their order key. Tasks are numbered in submit order."""
+    """Find runs that overlapped or overtook an earlier task with their order key. `number` is the submit order."""
     order_keys = {submit.key: submit.order_key for submit in history.accepted if submit.order_key}
     runs: dict[str, list[Effect]] = defaultdict(list)
     for effect in sorted(history.effects, key=lambda effect: (effect.number, effect.at_s)):

@@ -1,6 +1,6 @@
 """Queries on a chaos run's history that the checkers, the measurements and the run itself share (pure).
 
-With `--acks 1`, a broker failover may lose acknowledged tasks. That is no violation, so the checkers skip them.
+With `--acks 1`, a broker failover may lose acknowledged tasks. That is expected, so the checkers skip those tasks.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Kind, Maintenance, Target
 from quorate.cluster.chaos.injection.proxy import Rule
 from quorate.cluster.chaos.sandbox import Sandbox
-from quorate.cluster.local.process_ends import send
+from quorate.cluster.local.processes import send_signal
 
 # Ranges from which the planner draws a fault's duration, in seconds.
 DOWN_S = (0.2, 6.0)
@@ -96,11 +96,11 @@ class SignalWorker:
         if worker is None:
             raise TargetUnavailable(f"{names[0]} has no worker process yet")
         self._signaled.append(worker)
-        send(worker, self.signum)
+        send_signal(worker, self.signum)
 
     def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         while self._signaled:
-            send(self._signaled.pop(), signal.SIGCONT)
+            send_signal(self._signaled.pop(), signal.SIGCONT)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

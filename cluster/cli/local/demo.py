@@ -28,7 +28,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextC
 from rich.table import Table
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.audit import AuditResult, judge
+from quorate.cluster.local.audit import AuditResult, audit_tasks
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
@@ -195,7 +195,7 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
             )
         return Report(
             files=len(files),
-            verdict=judge(
+            verdict=audit_tasks(
                 submitted=submitted, executed=executed, effects=_effects(database), dead=[status.key for status in dead]
             ),
             dead=len(dead),

@@ -92,7 +92,7 @@ def _schemas() -> Json:
         "args": _value(
             "array object", "Positional arguments as an array, or keyword arguments as an object.", items={}
         ),
-        **{one.name: _option(one) for one in TASK_OPTIONS if one.name in (*TEXTS, *SECONDS)},
+        **{option.name: _option(option) for option in TASK_OPTIONS if option.name in (*TEXTS, *SECONDS)},
         "at": _value("string", help_of(NewTask, "at_ms"), format="date-time"),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
@@ -159,8 +159,8 @@ def _object(**properties: Json) -> Json:
     return {"type": "object", "properties": properties, "required": list(properties)}
 
 
-def _parameter(name: str, place: str, schema: Json, description: str) -> Json:
-    return {"name": name, "in": place, "description": description, "schema": schema}
+def _parameter(name: str, location: str, schema: Json, description: str) -> Json:
+    return {"name": name, "in": location, "description": description, "schema": schema}
 
 
 def _content(schema: str, description: str) -> Json:

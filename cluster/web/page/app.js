@@ -1,9 +1,9 @@
 // The application frame: routing, the signed-in user, the health summary, and the connection status.
 
-import { html, marked, nothing } from "./parts.js";
+import { html, withCode, nothing } from "./parts.js";
 import { render } from "./lit/lit-html.js";
 import { moment } from "./format.js";
-import { Live, session, enter, leave } from "./server.js";
+import { Live, session, signIn, signOut } from "./server.js";
 import cluster from "./pages/cluster.js";
 import queues from "./pages/queues.js";
 import lanes from "./pages/lanes.js";
@@ -15,39 +15,41 @@ import doubts from "./pages/doubts.js";
 import schedules from "./pages/schedules.js";
 import limits from "./pages/limits.js";
 
+// Each page module exports a `title` and `view(context)`. It may also list the `live` parts that the node streams to it,
+// `load(query)` its data once, and allow periodic reloads with `isSteady(query)`.
 const pages = { "": cluster, queues, lanes, handlers, tasks, delayed, dead, doubts, schedules, limits };
-const state = { visitor: null, refused: "", live: {}, errors: {}, data: null, trouble: "", loading: false, lostAt: 0, name: "", query: {} };
+const state = { visitor: null, signInError: "", live: {}, errors: {}, data: null, loadError: "", loading: false, lostAt: 0, name: "", query: {} };
 const live = new Live(
-  (part, told) => {
+  (part, update) => {
     state.lostAt = 0;
-    state.errors[part] = told.error;
-    if (!told.error) state.live[part] = told;
+    state.errors[part] = update.error;
+    if (!update.error) state.live[part] = update;
     redraw();
   },
   async () => {
     state.lostAt ||= Date.now();
     redraw();
-    await welcome(); // the node may require a token again
+    await checkSession(); // the node may require a token again
   },
 );
 
-let isDrawn = false;
+let isRedrawPending = false;
 export function redraw() {
-  if (isDrawn) return;
-  isDrawn = true;
+  if (isRedrawPending) return;
+  isRedrawPending = true;
   requestAnimationFrame(() => {
-    isDrawn = false;
+    isRedrawPending = false;
     render(frame(), document.body);
   });
 }
 
 // Parses a hash such as "#dead?handler=mail" into a page and its query.
-function follow() {
+function route() {
   const [name, query] = location.hash.slice(1).split("?");
   const isNew = state.name !== name;
   state.name = name in pages ? name : "";
   state.query = Object.fromEntries(new URLSearchParams(query));
-  state.trouble = "";
+  state.loadError = "";
   if (isNew) {
     state.data = null;
     scrollTo(0, 0);
@@ -60,48 +62,48 @@ function follow() {
   redraw();
 }
 
-let asked = 0;
+let latestLoad = 0;
 async function load() {
   const page = pages[state.name];
   if (!page.load) return;
-  const number = ++asked;
+  const number = ++latestLoad;
   state.loading = true;
   redraw();
   try {
     const data = await page.load(state.query);
-    if (number === asked) Object.assign(state, { data, trouble: "" });
+    if (number === latestLoad) Object.assign(state, { data, loadError: "" });
   } catch (error) {
-    if (number === asked) state.trouble = error.message;
+    if (number === latestLoad) state.loadError = error.message;
   }
-  if (number === asked) state.loading = false;
+  if (number === latestLoad) state.loading = false;
   redraw();
 }
 
-async function welcome() {
+async function checkSession() {
   try {
     const visitor = await session();
     const isFirst = !state.visitor;
-    Object.assign(state, { visitor, refused: "" });
-    if (isFirst) follow();
+    Object.assign(state, { visitor, signInError: "" });
+    if (isFirst) route();
   } catch (error) {
-    if (error.status === 401) Object.assign(state, { visitor: null, refused: "" });
+    if (error.status === 401) Object.assign(state, { visitor: null, signInError: "" });
     else if (!state.visitor) {
-      state.refused = error.message;
-      setTimeout(welcome, 2000);
+      state.signInError = error.message;
+      setTimeout(checkSession, 2000);
     }
   }
   redraw();
 }
 
-async function show(event) {
+async function submitToken(event) {
   event.preventDefault();
   const field = event.target.elements.token;
   try {
-    await enter(field.value);
+    await signIn(field.value);
     field.value = "";
-    await welcome();
+    await checkSession();
   } catch (error) {
-    state.refused = error.message;
+    state.signInError = error.message;
     redraw();
   }
 }
@@ -111,26 +113,26 @@ function toContent(event) {
   document.querySelector("main").focus();
 }
 
-const goAway = async () => {
-  await leave();
+const signOutAndReload = async () => {
+  await signOut();
   location.reload();
 };
 
 const link = (name, page) => html`<a href="#${name}" aria-current=${state.name === name ? "page" : nothing}>${page.title}</a>`;
 
 function alarms() {
-  const told = state.live.summary?.alarms;
+  const current = state.live.summary?.alarms;
   const lost = state.lostAt ? html`<li class="is-bad">Connection to this node lost at ${moment(state.lostAt)}. The data shown is out of date. Reconnecting.</li>` : nothing;
   const errors = [...new Set(Object.values(state.errors).filter(Boolean))];
-  return html`<ul class="alarms" aria-label="Alerts">${lost}${errors.map((text) => html`<li class="is-bad">${text}</li>`)}${(told ?? []).map(
-    (one) => html`<li class="is-${one.level}">${marked(one.text)} ${one.page && one.page !== state.name ? html`<a href="#${one.page}">Details</a>` : nothing}</li>`,
+  return html`<ul class="alarms" aria-label="Alerts">${lost}${errors.map((text) => html`<li class="is-bad">${text}</li>`)}${(current ?? []).map(
+    (one) => html`<li class="is-${one.level}">${withCode(one.text)} ${one.page && one.page !== state.name ? html`<a href="#${one.page}">Details</a>` : nothing}</li>`,
   )}</ul>`;
 }
 
 function frame() {
   if (!state.visitor) {
-    return html`<main><h1>Quorate</h1>${state.refused ? html`<p role="alert">${state.refused}</p>` : nothing}
-      <form @submit=${show}><label>Token<input class="wide" name="token" type="password" autocomplete="current-password" required></label><button class="strong">Sign in</button></form>
+    return html`<main><h1>Quorate</h1>${state.signInError ? html`<p role="alert">${state.signInError}</p>` : nothing}
+      <form @submit=${submitToken}><label>Token<input class="wide" name="token" type="password" autocomplete="current-password" required></label><button class="strong">Sign in</button></form>
       <p class="dim">Enter a token from the node's --api-tokens file. Any role can view; changes require the operate role.</p></main>`;
   }
   const page = pages[state.name];
@@ -141,10 +143,10 @@ function frame() {
       <h1>Quorate</h1>
       <nav aria-label="Pages">${Object.entries(pages).map(([name, one]) => link(name, one))}</nav>
       <span class="who">${state.live.summary?.node ?? ""}
-        ${state.visitor.has_token ? html`· ${state.visitor.name} <button class="link" @click=${goAway}>Sign out</button>` : nothing}
+        ${state.visitor.has_token ? html`· ${state.visitor.name} <button class="link" @click=${signOutAndReload}>Sign out</button>` : nothing}
         ${state.visitor.may_act ? nothing : "· read only"}</span>
     </div></header>
-    <main id="main" tabindex="-1">${alarms()}${state.trouble ? html`<p class="bad" role="alert">${state.trouble}</p>` : nothing}${page.view(context)}</main>
+    <main id="main" tabindex="-1">${alarms()}${state.loadError ? html`<p class="bad" role="alert">${state.loadError}</p>` : nothing}${page.view(context)}</main>
     <div class="told" role="status"></div>`;
 }
 
@@ -154,6 +156,6 @@ setInterval(() => {
   if (isFree && pages[state.name].isSteady?.(state.query)) load();
 }, 5000);
 
-addEventListener("hashchange", follow);
-follow();
-welcome();
+addEventListener("hashchange", route);
+route();
+checkSession();

@@ -2,7 +2,7 @@
 
 import { html } from "./parts.js";
 
-export class Choice {
+export class RowSelection {
   constructor() {
     this.names = new Set();
   }
@@ -18,8 +18,8 @@ export class Choice {
 
   // Returns the checkbox column for a table whose rows have these names.
   column(names, nameOf, redraw) {
-    const box = (label, some, isOn) => html`<input type="checkbox" aria-label=${label} .checked=${isOn} @change=${(event) => {
-      for (const name of some) event.target.checked ? this.names.add(name) : this.names.delete(name);
+    const box = (label, affected, isOn) => html`<input type="checkbox" aria-label=${label} .checked=${isOn} @change=${(event) => {
+      for (const name of affected) event.target.checked ? this.names.add(name) : this.names.delete(name);
       redraw();
     }}>`;
     return {

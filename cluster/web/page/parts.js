@@ -40,28 +40,28 @@ export const attempts = (runs) => runs.length
   : nothing;
 
 // Renders text between backticks as code. The same sentences are printed by the CLI.
-export const marked = (text) => text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 
 // Shows a notice for a search that stopped before it had read all records.
-export const looked = ({ looked, total }) => (looked < total ? `; ${count(looked)} of ${count(total)} records searched` : "");
+export const searchProgress = ({ looked, total }) => (looked < total ? `; ${count(looked)} of ${count(total)} records searched` : "");
 
-export const options = (words, chosen) =>
-  Object.entries(words).map(([value, word]) => html`<option value=${value} ?selected=${value === (chosen ?? "")}>${word}</option>`);
+export const options = (labels, chosen) =>
+  Object.entries(labels).map(([value, label]) => html`<option value=${value} ?selected=${value === (chosen ?? "")}>${label}</option>`);
 
 export const errorLine = (text) => html`<span class="break" title=${text || ""}>${firstLine(text)}</span>`;
 
 // Asks for confirmation, then runs the action and shows its progress. Resolves to whether it was performed.
-export function ask(question, word, asked) {
+export function confirmAction(question, label, params) {
   const dialog = document.createElement("dialog");
   const text = document.createElement("p");
   text.textContent = question;
   const tools = document.createElement("div");
   tools.className = "tools";
   const no = Object.assign(document.createElement("button"), { textContent: "Back" });
-  const yes = Object.assign(document.createElement("button"), { textContent: word, className: "strong" });
+  const yes = Object.assign(document.createElement("button"), { textContent: label, className: "strong" });
   tools.append(no, yes);
   dialog.append(text, tools);
-  dialog.setAttribute("aria-label", word);
+  dialog.setAttribute("aria-label", label);
   document.body.append(dialog);
   return new Promise((resolve) => {
     const end = (isDone) => {
@@ -71,7 +71,7 @@ export function ask(question, word, asked) {
     dialog.addEventListener("cancel", () => end(false));
     no.onclick = () => end(false);
     yes.onclick = async () => {
-      end(await now(asked));
+      end(await runAction(params));
     };
     dialog.showModal();
     no.focus();
@@ -79,21 +79,22 @@ export function ask(question, word, asked) {
 }
 
 // Shows the outcome of an action, with a link for each task that it names.
-let quiet;
-export function tell(text) {
-  const told = document.querySelector(".told");
+let hideTimer;
+export function showStatus(text) {
+  const status = document.querySelector(".told");
   const link = (key) => Object.assign(document.createElement("a"), { href: `#tasks?key=${key}`, textContent: `task ${key}` });
-  told.replaceChildren(...text.split(/\btask (\d+)/).map((part, index) => (index % 2 ? link(part) : part)));
-  clearTimeout(quiet);
-  quiet = setTimeout(() => (told.textContent = ""), 8000);
+  status.replaceChildren(...text.split(/\btask (\d+)/).map((part, index) => (index % 2 ? link(part) : part)));
+  clearTimeout(hideTimer);
+  hideTimer = setTimeout(() => (status.textContent = ""), 8000);
 }
 
-export async function now(asked) {
+// Runs an action without confirmation and shows its outcome. Resolves to whether it succeeded.
+export async function runAction(params) {
   try {
-    tell(await server.act(asked, tell));
+    showStatus(await server.act(params, showStatus));
     return true;
   } catch (error) {
-    tell(`Failed: ${error.message}`);
+    showStatus(`Failed: ${error.message}`);
     return false;
   }
 }

@@ -1,39 +1,39 @@
 // The page's requests to its node: the current user, queries, actions, and a stream of updates.
 // All URLs are relative, so that a proxy can serve the page under a path prefix.
 
-export class Unwelcome extends Error {
+export class RequestError extends Error {
   constructor(status, text) {
     super(text);
     this.status = status;
   }
 }
 
-async function ask(path, options = {}) {
-  let answer;
+async function request(path, options = {}) {
+  let response;
   try {
-    answer = await fetch(path, options);
+    response = await fetch(path, options);
   } catch {
-    throw new Unwelcome(0, "This node is not responding.");
+    throw new RequestError(0, "This node is not responding.");
   }
-  if (!answer.ok) throw new Unwelcome(answer.status, (await answer.text()).trim());
-  return answer;
+  if (!response.ok) throw new RequestError(response.status, (await response.text()).trim());
+  return response;
 }
 
-const sent = (method, body) => ({ method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+const jsonRequest = (method, body) => ({ method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 
-export const session = async () => (await ask("session")).json();
-export const enter = async (token) => (await ask("session", sent("POST", { token }))).json();
-export const leave = () => ask("session", { method: "DELETE" });
+export const session = async () => (await request("session")).json();
+export const signIn = async (token) => (await request("session", jsonRequest("POST", { token }))).json();
+export const signOut = () => request("session", { method: "DELETE" });
 
-export async function list(name, asked = {}) {
-  const query = new URLSearchParams(Object.entries(asked).filter(([, value]) => value !== "" && value != null));
-  return (await ask(`list/${name}?${query}`)).json();
+export async function list(name, params = {}) {
+  const query = new URLSearchParams(Object.entries(params).filter(([, value]) => value !== "" && value != null));
+  return (await request(`list/${name}?${query}`)).json();
 }
 
-// `told` is called with each progress update. The last update is the result.
-export async function act(asked, told) {
-  const answer = await ask("act", sent("POST", asked));
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+// `onProgress` is called with each progress update. The last update is the result.
+export async function act(params, onProgress) {
+  const response = await request("act", jsonRequest("POST", params));
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let text = "", last = "";
   for (;;) {
     const { value, done } = await reader.read();
@@ -43,9 +43,9 @@ export async function act(asked, told) {
     text = lines.pop();
     for (const line of lines) {
       const step = JSON.parse(line);
-      if (step.error) throw new Unwelcome(503, step.error);
+      if (step.error) throw new RequestError(503, step.error);
       last = step.told;
-      told(last);
+      onProgress(last);
     }
   }
   return last;
@@ -53,9 +53,9 @@ export async function act(asked, told) {
 
 // One stream serves the visible parts, and none is open while the page is hidden. It reconnects every two seconds.
 export class Live {
-  constructor(heard, lost) {
-    this.heard = heard;
-    this.lost = lost;
+  constructor(onUpdate, onDisconnect) {
+    this.onUpdate = onUpdate;
+    this.onDisconnect = onDisconnect;
     this.parts = "";
     document.addEventListener("visibilitychange", () => this.open());
   }
@@ -68,17 +68,17 @@ export class Live {
   }
 
   open() {
-    clearTimeout(this.again);
+    clearTimeout(this.reconnectTimer);
     this.source?.close();
     if (!this.parts || document.hidden) return;
     const source = (this.source = new EventSource(`live?parts=${this.parts}`));
     for (const part of this.parts.split(",")) {
-      source.addEventListener(part, (event) => this.heard(part, JSON.parse(event.data)));
+      source.addEventListener(part, (event) => this.onUpdate(part, JSON.parse(event.data)));
     }
     source.onerror = () => {
       source.close();
-      this.lost();
-      this.again = setTimeout(() => this.open(), 2000);
+      this.onDisconnect();
+      this.reconnectTimer = setTimeout(() => this.open(), 2000);
     };
   }
 }

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.local.class_archive import known_classes, recorded_classes
+from quorate.cluster.local.class_archive import archive_options, creating_archive
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 
 pytestmark = pytest.mark.integration
@@ -20,10 +20,10 @@ def test_an_archive_written_by_one_jvm_is_used_by_the_next(kafka_parts: None, tm
     def run(*options: str) -> None:
         subprocess.run([java, *options, "-cp", f"{jars}/*", "kafka.tools.StorageTool", "random-uuid"], check=True)
 
-    assert known_classes(java, jars) == []
-    with recorded_classes(java, jars) as options:
+    assert archive_options(java, jars) == []
+    with creating_archive(java, jars) as options:
         run(*options)
-    known = known_classes(java, jars)
+    known = archive_options(java, jars)
     assert known
     run(*known, "-Xshare:on")  # ends with an error if the file does not fit
     assert sorted(file.suffix for file in tmp_path.iterdir()) == ["", ".jsa"]
@@ -33,11 +33,11 @@ def test_a_possibly_truncated_archive_is_discarded(tmp_path: Path) -> None:
     java, jars = find_java(), tmp_path / "kafka"
 
     def killed() -> None:
-        with recorded_classes(java, jars) as options:
+        with creating_archive(java, jars) as options:
             Path(options[-1].partition("=")[2]).write_bytes(b"half")
             raise subprocess.SubprocessError
 
     with pytest.raises(subprocess.SubprocessError):
         killed()
-    assert known_classes(java, jars) == []
+    assert archive_options(java, jars) == []
     assert list(tmp_path.iterdir()) == []

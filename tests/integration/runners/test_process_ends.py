@@ -1,4 +1,4 @@
-"""Tests `await_ends`, which waits for processes to exit."""
+"""Tests `await_exits`, which waits for processes to exit."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import subprocess
 import psutil
 import pytest
 
-from quorate.cluster.local.process_ends import await_ends
+from quorate.cluster.local.processes import await_exits
 
 pytestmark = pytest.mark.integration
 
@@ -17,9 +17,9 @@ pytestmark = pytest.mark.integration
 def test_await_ends_returns_the_processes_that_are_still_running() -> None:
     with subprocess.Popen(["sleep", "60"]) as stays, subprocess.Popen(["sleep", "0.1"]) as goes:
         processes = [psutil.Process(stays.pid), psutil.Process(goes.pid)]
-        assert [process.pid for process in await_ends(processes, 2.0)] == [stays.pid]
+        assert [process.pid for process in await_exits(processes, 2.0)] == [stays.pid]
         stays.kill()
-        assert await_ends(processes, 20.0) == []
+        assert await_exits(processes, 20.0) == []
 
 
 def test_await_ends_tolerates_a_process_that_is_being_reaped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -35,5 +35,5 @@ def test_await_ends_tolerates_a_process_that_is_being_reaped(monkeypatch: pytest
     with subprocess.Popen(["sleep", "0.1"]) as goes:
         process = psutil.Process(goes.pid)
         monkeypatch.setattr(os, "pidfd_open", pidfd_open)
-        assert await_ends([process], 20.0) == []
+        assert await_exits([process], 20.0) == []
     assert answers == []

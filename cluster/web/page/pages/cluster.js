@@ -22,10 +22,10 @@ function certificate(member) {
 }
 
 function slowest(member) {
-  const all = Object.values(member.trips ?? {}), there = all.filter((ms) => ms != null);
+  const all = Object.values(member.trips ?? {}), reachable = all.filter((ms) => ms != null);
   if (!all.length) return "";
-  const away = all.length - there.length;
-  return html`${there.length ? trip(Math.max(...there)) : nothing} ${away ? html`<span class="bad">${count(away)} unreachable</span>` : nothing}`;
+  const missing = all.length - reachable.length;
+  return html`${reachable.length ? trip(Math.max(...reachable)) : nothing} ${missing ? html`<span class="bad">${count(missing)} unreachable</span>` : nothing}`;
 }
 
 const matrix = (members) => html`<h2>Round-trip times</h2><p class="dim">From the node in the row to the node in the column, over the Raft connection.</p>
@@ -39,12 +39,12 @@ export default {
   title: "Cluster",
   live: ["cluster", "history"],
   view({ live, redraw }) {
-    const told = live.cluster, past = live.history;
-    if (!told) return html`<p class="none">Loading…</p>`;
-    const { members, backlog } = told;
+    const snapshot = live.cluster, past = live.history;
+    if (!snapshot) return html`<p class="none">Loading…</p>`;
+    const { members, backlog } = snapshot;
     const last = (past?.done.length ?? 0) - 1;
     const perSecond = (values) => values.map((value) => value / PERIOD_S);
-    const left = backlog.reduce((sum, one) => sum + one.tasks, 0);
+    const backlogTasks = backlog.reduce((sum, one) => sum + one.tasks, 0);
     const times = (name, p50, p95) => chart({
       name, times: past.begin_ms, shown: within, tick: seconds, redraw,
       lines: [{ name: "p50", look: "main-line", values: p50 }, { name: "p95", look: "other-line", values: p95 }],
@@ -54,8 +54,8 @@ export default {
         ["Succeeded", last < 0 ? "–" : rate(past.done[last] / PERIOD_S), "runs/s"],
         ["Failed", last < 0 ? "–" : rate(past.failed[last] / PERIOD_S), "runs/s"],
         ["Running", count(members.reduce((sum, one) => sum + (one.running ?? 0), 0)), "tasks"],
-        ["Backlog", count(left), left === 1 ? "task" : "tasks"],
-        ["Finished in total", count(told.executed), "tasks"],
+        ["Backlog", count(backlogTasks), backlogTasks === 1 ? "task" : "tasks"],
+        ["Finished in total", count(snapshot.executed), "tasks"],
       ])}
       ${past ? html`<div class="charts">
         ${chart({

@@ -1,25 +1,25 @@
 // The dead-letter queue, with actions to retry or discard selected tasks or all that match a filter.
 
-import { html, nothing, table, attempts, errorLine, looked, options, ask, tasks } from "../parts.js";
-import { Choice } from "../choice.js";
+import { html, nothing, table, attempts, errorLine, searchProgress, options, confirmAction, tasks } from "../parts.js";
+import { RowSelection } from "../choice.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
 
-const choice = new Choice();
+const choice = new RowSelection();
 const nameOf = (one) => (one.key === "0" ? one.place : one.key);
 const SINCE = { "": "Any time", 3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days" };
 
 const filterOf = ({ handler = "", error = "", since = "" }) => ({ handler, error, since_ms: since ? String(Date.now() - since * 1000) : "" });
 
-const story = (one) => html`<details>
+const detailsCell = (one) => html`<details>
   <summary>${errorLine(one.error)}${one.outcome === "abandoned" ? html` <span class="odd">may have run</span>` : nothing}</summary>
   <pre>${one.handler}(${one.arguments})</pre><pre>${one.error}</pre>${attempts(one.attempts)}</details>`;
 
 function search(event) {
   event.preventDefault();
-  const asked = Object.fromEntries([...new FormData(event.target)].filter(([, value]) => value));
+  const params = Object.fromEntries([...new FormData(event.target)].filter(([, value]) => value));
   choice.clear();
-  location.hash = `dead?${new URLSearchParams(asked)}`;
+  location.hash = `dead?${new URLSearchParams(params)}`;
 }
 
 export default {
@@ -29,11 +29,11 @@ export default {
     const found = data?.tasks ?? [];
     const chosen = choice.of(found.map(nameOf));
     const isFiltered = query.handler || query.error || query.since;
-    const act = async (verb, word, names) => {
+    const act = async (verb, confirmLabel, names) => {
       const what = names ? tasks(names.length) : isFiltered ? "all dead tasks that match the filter" : "all dead tasks";
       const then = verb === "retry" ? "Each runs as a new task with a new key." : "They are removed from the list and will not run.";
-      const asked = { act: `dead-${verb}`, ...(names ? { names } : { filter: filterOf(query) }) };
-      if (await ask(`${word} ${what}? ${then}`, word, asked)) {
+      const params = { act: `dead-${verb}`, ...(names ? { names } : { filter: filterOf(query) }) };
+      if (await confirmAction(`${confirmLabel} ${what}? ${then}`, confirmLabel, params)) {
         choice.clear();
         reload();
       }
@@ -53,7 +53,7 @@ export default {
         <span class="dim">${chosen.length ? `${count(chosen.length)} selected` : ""}</span></div>` : nothing}
       ${!data ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : table({
         caption: "Dead-letter queue",
-        note: data.count ? `${count(found.length)} of ${count(data.count)}, newest first${looked(data)}.` : "",
+        note: data.count ? `${count(found.length)} of ${count(data.count)}, newest first${searchProgress(data)}.` : "",
         rows: found, key: nameOf, none: isFiltered ? "No dead tasks match the filter." : "The dead-letter queue is empty.",
         columns: [
           mayAct && choice.column(found.map(nameOf), nameOf, redraw),
@@ -61,7 +61,7 @@ export default {
           { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
           { name: "Failed at", cell: (one) => html`<span title=${exactly(one.died_ms)}>${moment(one.died_ms)}</span>`, kind: "tight" },
           { name: "Attempts", cell: (one) => count(one.attempts.length), kind: "num" },
-          { name: "Error", cell: story, kind: "whole" },
+          { name: "Error", cell: detailsCell, kind: "whole" },
         ],
       })}`;
   },

@@ -1,11 +1,11 @@
 // Delayed tasks and tasks that are waiting for a retry.
 
-import { html, nothing, table, errorLine, looked, ask, tasks } from "../parts.js";
-import { Choice } from "../choice.js";
+import { html, nothing, table, errorLine, searchProgress, confirmAction, tasks } from "../parts.js";
+import { RowSelection } from "../choice.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
-const choice = new Choice();
+const choice = new RowSelection();
 
 function search(event) {
   event.preventDefault();
@@ -21,13 +21,13 @@ export default {
     const found = data?.tasks ?? [];
     const chosen = choice.of(found.map((one) => one.key));
     const ofHandler = query.handler ? ` of ${query.handler}` : "";
-    const act = async (question, word, asked) => {
-      if (await ask(question, word, asked)) {
+    const act = async (question, confirmLabel, params) => {
+      if (await confirmAction(question, confirmLabel, params)) {
         choice.clear();
         reload();
       }
     };
-    const cancel = (question, asked) => act(`${question} They will not run.`, "Cancel tasks", asked);
+    const cancel = (question, params) => act(`${question} They will not run.`, "Cancel tasks", params);
     return html`
       <form role="search" @submit=${search}>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
@@ -40,7 +40,7 @@ export default {
       </div>` : nothing}
       ${!data ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : table({
         caption: "Delayed tasks",
-        note: data.count ? `${count(found.length)} of ${count(data.count)}, next due first${looked(data)}.` : "",
+        note: data.count ? `${count(found.length)} of ${count(data.count)}, next due first${searchProgress(data)}.` : "",
         rows: found, key: (one) => one.key, none: `There are no delayed tasks${ofHandler}.`,
         columns: [
           mayAct && choice.column(found.map((one) => one.key), (one) => one.key, redraw),

@@ -1,13 +1,13 @@
 // Tasks whose outcome is unknown, and runs that may have taken effect twice.
 
-import { html, nothing, table, attempts, ask, tasks } from "../parts.js";
-import { Choice } from "../choice.js";
+import { html, nothing, table, attempts, confirmAction, tasks } from "../parts.js";
+import { RowSelection } from "../choice.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
 
-const choice = new Choice();
+const choice = new RowSelection();
 
-const story = (one) => html`<details><summary class="break">${one.why}</summary><pre>${one.handler}(${one.arguments})</pre>${attempts(one.attempts)}</details>`;
+const detailsCell = (one) => html`<details><summary class="break">${one.why}</summary><pre>${one.handler}(${one.arguments})</pre>${attempts(one.attempts)}</details>`;
 
 export default {
   title: "In doubt",
@@ -17,9 +17,9 @@ export default {
     const keys = data.tasks.map((one) => one.key);
     const chosen = choice.of(keys);
     const handlers = [...new Set(data.tasks.map((one) => one.handler).filter(Boolean))];
-    const act = async (decision, asked, what) => {
+    const act = async (decision, params, what) => {
       const then = decision === "executed" ? "Confirm that they took effect. They will be marked as done and will not run again." : "Confirm that they did not take effect. They will run again without a check.";
-      if (await ask(`${what}. ${then}`, decision === "executed" ? "Mark as done" : "Run again", { act: `doubt-${decision}`, ...asked })) {
+      if (await confirmAction(`${what}. ${then}`, decision === "executed" ? "Mark as done" : "Run again", { act: `doubt-${decision}`, ...params })) {
         choice.clear();
         reload();
       }
@@ -40,7 +40,7 @@ export default {
           { name: "Handler", cell: (one) => one.handler || "unknown", kind: "break" },
           { name: "Since", cell: (one) => html`<span title=${exactly(one.since_ms)}>${moment(one.since_ms)}</span>`, kind: "tight" },
           { name: "Ran on", cell: (one) => one.node || "a former node" },
-          { name: "Reason", cell: story, kind: "whole" },
+          { name: "Reason", cell: detailsCell, kind: "whole" },
         ],
       })}
       ${table({

@@ -1,6 +1,6 @@
 // Each handler's cost and lane, with actions to limit, pause or purge it.
 
-import { html, nothing, table, figures, bars, ask, now, EDGES } from "../parts.js";
+import { html, nothing, table, figures, bars, confirmAction, runAction, EDGES } from "../parts.js";
 import { count, seconds, within, moment } from "../format.js";
 
 const lanesOf = (one) => [...new Set(one.labels.filter((label) => label.routes).map((label) => label.lane))].join(", ") || "not measured yet";
@@ -11,7 +11,7 @@ function state(one) {
   return one.limit == null ? "Active" : `Active, limited to ${one.limit} per node`;
 }
 
-const act = (question, word, asked) => () => ask(question, word, asked);
+const act = (question, confirmLabel, params) => () => confirmAction(question, confirmLabel, params);
 
 const reload = (one) => act(`Reload ${one.name} on every node? Tasks keep running during the reload.`, "Reload", { act: "reload", name: one.name });
 
@@ -21,7 +21,7 @@ function detail(one, mayAct) {
   const limit = (event) => {
     event.preventDefault();
     const value = event.target.elements.limit.value;
-    now(value === "" ? { act: "limit-clear", subject } : { act: "limit-set", subject, value: Number(value) });
+    runAction(value === "" ? { act: "limit-clear", subject } : { act: "limit-set", subject, value: Number(value) });
   };
   return html`<p><a href="#handlers">All handlers</a></p><h2>${one.handler}</h2>
     ${figures([
@@ -31,7 +31,7 @@ function detail(one, mayAct) {
     ])}
     ${mayAct ? html`<div class="tools">
       ${one.paused
-        ? html`<button @click=${() => now({ act: "resume", subject })}>Resume</button>`
+        ? html`<button @click=${() => runAction({ act: "resume", subject })}>Resume</button>`
         : html`<button @click=${act(`Pause ${one.handler}? Running tasks finish. Queued tasks are kept and do not block other handlers.`, "Pause", { act: "pause", subject })}>Pause</button>`}
       <button @click=${act(`Cancel all tasks of ${one.handler} that have been submitted but have not started? This cannot be undone.`, "Purge", { act: "purge", subject })}>Purge queued tasks</button>
       <form @submit=${limit}><label class="flat">Concurrency limit per node <input name="limit" type="number" min="1" .value=${one.limit ?? ""} placeholder="none"></label><button>Set</button></form>
@@ -62,18 +62,18 @@ export default {
   title: "Handlers",
   live: ["handlers"],
   view({ live, query, mayAct }) {
-    const told = live.handlers;
-    if (!told) return html`<p class="none">Loading…</p>`;
-    const chosen = told.handlers.find((one) => one.handler === query.name);
+    const snapshot = live.handlers;
+    if (!snapshot) return html`<p class="none">Loading…</p>`;
+    const chosen = snapshot.handlers.find((one) => one.handler === query.name);
     if (chosen) return detail(chosen, mayAct);
     const rename = (event) => {
       event.preventDefault();
       const { old, fresh } = event.target.elements;
-      ask(`Run tasks of ${old.value} as ${fresh.value} from now on?`, "Rename", { act: "rename", old: old.value, new: fresh.value });
+      confirmAction(`Run tasks of ${old.value} as ${fresh.value} from now on?`, "Rename", { act: "rename", old: old.value, new: fresh.value });
     };
     return html`
       ${table({
-        caption: "Handlers", note: "Counted since the nodes started.", rows: told.handlers, key: (one) => one.handler, none: "No handlers are deployed.",
+        caption: "Handlers", note: "Counted since the nodes started.", rows: snapshot.handlers, key: (one) => one.handler, none: "No handlers are deployed.",
         columns: [
           { name: "Handler", cell: (one) => html`<a href="#handlers?${new URLSearchParams({ name: one.handler })}">${one.handler}</a>`, kind: "break" },
           { name: "State", cell: state },
@@ -87,8 +87,8 @@ export default {
           { name: "Queue time p95", cell: (one) => within(one.wait_p95_s), kind: "num" },
         ],
       })}
-      ${told.waiting.length ? table({
-        caption: "Tasks without a handler", note: "These tasks stay queued until their handler is deployed or renamed.", rows: told.waiting, key: (one) => one.handler,
+      ${snapshot.waiting.length ? table({
+        caption: "Tasks without a handler", note: "These tasks stay queued until their handler is deployed or renamed.", rows: snapshot.waiting, key: (one) => one.handler,
         columns: [
           { name: "Handler", cell: (one) => one.handler, kind: "break" },
           { name: "Tasks", cell: (one) => count(one.tasks), kind: "num" },
@@ -96,18 +96,18 @@ export default {
             <input name="fresh" required aria-label="New name of ${one.handler}" placeholder="new name"><button>Rename</button></form>` },
         ],
       }) : nothing}
-      ${told.renames.length ? table({
-        caption: "Renamed handlers", rows: told.renames, key: (one) => one.old,
+      ${snapshot.renames.length ? table({
+        caption: "Renamed handlers", rows: snapshot.renames, key: (one) => one.old,
         columns: [
           { name: "Old name", cell: (one) => one.old, kind: "break" },
           { name: "New name", cell: (one) => one.new, kind: "break" },
           { name: "By", cell: (one) => one.who },
           { name: "Since", cell: (one) => moment(one.at_ms), kind: "tight" },
-          mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${() => now({ act: "unrename", old: one.old })}>Undo</button>` },
+          mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${() => runAction({ act: "unrename", old: one.old })}>Undo</button>` },
         ],
       }) : nothing}
       ${table({
-        caption: "Handler sources", rows: told.sources, key: (one) => `${one.name} ${one.version} ${one.state} ${one.why}`, none: "No sources.",
+        caption: "Handler sources", rows: snapshot.sources, key: (one) => `${one.name} ${one.version} ${one.state} ${one.why}`, none: "No sources.",
         columns: [
           { name: "Source", cell: (one) => one.name, kind: "break" },
           { name: "Nodes", cell: (one) => one.nodes.join(", "), kind: "whole" },

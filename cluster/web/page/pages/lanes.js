@@ -1,10 +1,10 @@
 // The backlog and the workers of each lane.
 
-import { html, nothing, table, ask, now } from "../parts.js";
+import { html, nothing, table, confirmAction, runAction } from "../parts.js";
 import { count, seconds, moment, ago, bytes, exactly } from "../format.js";
 
 const OPEN_ROWS_MAX = 24;
-const WORDS = {
+const DESCRIPTIONS = {
   "cpu-short": "short, CPU-bound", "cpu-long": "long, CPU-bound", "io-short": "short, I/O-bound", "io-long": "long, I/O-bound",
   delayed: "not yet due, or waiting for a retry", parked: "paused, in doubt, or without a handler",
 };
@@ -22,32 +22,32 @@ export default {
   title: "Lanes",
   live: ["lanes"],
   view({ live, mayAct, redraw }) {
-    const told = live.lanes;
-    if (!told) return html`<p class="none">Loading…</p>`;
+    const snapshot = live.lanes;
+    if (!snapshot) return html`<p class="none">Loading…</p>`;
     const pause = async (lane) => {
       const subject = `lane:${lane.lane}`;
-      if (lane.paused) await now({ act: "resume", subject });
-      else await ask(`Pause the lane ${lane.lane}? Running tasks finish, and no node starts new tasks of this lane.`, "Pause", { act: "pause", subject });
+      if (lane.paused) await runAction({ act: "resume", subject });
+      else await confirmAction(`Pause the lane ${lane.lane}? Running tasks finish, and no node starts new tasks of this lane.`, "Pause", { act: "pause", subject });
       redraw();
     };
-    const nodes = told.lanes.flatMap((lane) => lane.nodes);
+    const nodes = snapshot.lanes.flatMap((lane) => lane.nodes);
     return html`
       ${table({
         caption: "Lanes", note: "Tasks are grouped by measured cost, so that short tasks do not wait behind long ones.",
-        rows: told.lanes, key: (one) => one.lane,
+        rows: snapshot.lanes, key: (one) => one.lane,
         columns: [
-          { name: "Lane", cell: (one) => html`${one.lane} <span class="dim">${WORDS[one.lane]}</span>` },
+          { name: "Lane", cell: (one) => html`${one.lane} <span class="dim">${DESCRIPTIONS[one.lane]}</span>` },
           { name: "State", cell: state },
           { name: "Queued", cell: (one) => count(one.waiting), kind: "num" },
           { name: "Running", cell: (one) => html`${count(one.running)} <span class="dim">of ${count(one.slots)}</span>`, kind: "num" },
-          { name: "Reserved slots", cell: (one) => count(reserve(one, told.lanes)), kind: "num" },
-          { name: "Age of oldest", cell: (one) => ago(one.since_ms, told.at_ms), kind: "num" },
+          { name: "Reserved slots", cell: (one) => count(reserve(one, snapshot.lanes)), kind: "num" },
+          { name: "Age of oldest", cell: (one) => ago(one.since_ms, snapshot.at_ms), kind: "num" },
           { name: "Time to drain", cell: (one) => seconds(one.work_s), kind: "num" },
           mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${() => pause(one)}>${one.paused ? "Resume" : "Pause"}</button>` },
         ],
       })}
       ${table({
-        caption: "Longest-running tasks", rows: told.longest, key: (one) => one.key, none: "No tasks are running.",
+        caption: "Longest-running tasks", rows: snapshot.longest, key: (one) => one.key, none: "No tasks are running.",
         columns: [
           { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
           { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
@@ -57,13 +57,13 @@ export default {
         ],
       })}
       ${table({
-        caption: "Delayed and parked tasks", isNarrow: true, rows: told.beside, key: (one) => one.lane, none: "",
+        caption: "Delayed and parked tasks", isNarrow: true, rows: snapshot.beside, key: (one) => one.lane, none: "",
         columns: [
-          { name: "Queue", cell: (one) => html`${one.lane} <span class="dim">${WORDS[one.lane]}</span>` },
+          { name: "Queue", cell: (one) => html`${one.lane} <span class="dim">${DESCRIPTIONS[one.lane]}</span>` },
           { name: "Tasks", cell: (one) => count(one.tasks), kind: "num" },
         ],
       })}
-      ${told.away.map((one) => html`<p class="bad">${one.name} did not respond: ${one.why}</p>`)}
+      ${snapshot.away.map((one) => html`<p class="bad">${one.name} did not respond: ${one.why}</p>`)}
       <details ?open=${nodes.length <= OPEN_ROWS_MAX}><summary><h2>By node</h2></summary>${table({
         rows: nodes, key: (one) => `${one.node} ${one.lane}`, none: "No nodes responded.",
         columns: [
@@ -77,7 +77,7 @@ export default {
       })}</details>
       ${table({
         caption: "Workers", note: "Some workers are reserved for short tasks.",
-        rows: told.workers, key: (one) => `${one.node} ${one.form} ${one.is_long} ${one.state}`, none: "No workers.",
+        rows: snapshot.workers, key: (one) => `${one.node} ${one.form} ${one.is_long} ${one.state}`, none: "No workers.",
         columns: [
           { name: "Node", cell: (one) => one.node },
           { name: "Processes", cell: (one) => count(one.count), kind: "num" },
@@ -90,7 +90,7 @@ export default {
       })}
       ${table({
         caption: "Scheduling decisions", note: "The 100 most recent automatic adjustments.",
-        rows: told.reasons, key: (one) => `${one.at_ms} ${one.node} ${one.subject} ${one.decision}`, none: "None yet.",
+        rows: snapshot.reasons, key: (one) => `${one.at_ms} ${one.node} ${one.subject} ${one.decision}`, none: "None yet.",
         columns: [
           { name: "Time", cell: (one) => html`<span title=${exactly(one.at_ms)}>${moment(one.at_ms)}</span>`, kind: "tight" },
           { name: "Node", cell: (one) => one.node },

@@ -1,6 +1,6 @@
 // Limits, pauses and purges, with the history of who changed them.
 
-import { html, nothing, table, ask, now } from "../parts.js";
+import { html, nothing, table, confirmAction, runAction } from "../parts.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
 
@@ -15,11 +15,11 @@ export default {
     const set = async (event) => {
       event.preventDefault();
       const { subject, value } = event.target.elements;
-      if (await now({ act: "limit-set", subject: subject.value.trim(), value: Number(value.value) })) reload();
+      if (await runAction({ act: "limit-set", subject: subject.value.trim(), value: Number(value.value) })) reload();
     };
     const end = (one) => async () => {
-      const asked = one.verb === "pause" ? { act: "resume", subject: one.subject } : { act: "limit-clear", subject: one.verb === "purge" ? `purge:${one.subject}` : one.subject };
-      if (await now(asked)) reload();
+      const params = one.verb === "pause" ? { act: "resume", subject: one.subject } : { act: "limit-clear", subject: one.verb === "purge" ? `purge:${one.subject}` : one.subject };
+      if (await runAction(params)) reload();
     };
     const inForce = [...data.paused, ...data.numbers, ...data.purged];
     const who = [

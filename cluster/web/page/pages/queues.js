@@ -1,6 +1,6 @@
 // Each handler's queue, and the tasks that are waiting, running, delayed or retrying.
 
-import { html, nothing, table, errorLine, options, ask } from "../parts.js";
+import { html, nothing, table, errorLine, options, confirmAction } from "../parts.js";
 import { ago, count, exactly, moment } from "../format.js";
 import { list } from "../server.js";
 
@@ -14,18 +14,18 @@ function search(event) {
   location.hash = hash(Object.fromEntries(new FormData(event.target)));
 }
 
-function counts(told) {
-  if (!told) return html`<p class="none">Loading…</p>`;
+function counts(snapshot) {
+  if (!snapshot) return html`<p class="none">Loading…</p>`;
   const linked = (state) => (one) => (one[state] ? html`<a href=${hash({ state, handler: one.handler })}>${count(one[state])}</a>` : "0");
   return table({
-    caption: "Queues", note: told.is_complete ? "" : "Some partitions are changing owners, so these counts may be out of date.",
-    rows: told.queues, key: (one) => one.handler, none: "No handlers are deployed.",
+    caption: "Queues", note: snapshot.is_complete ? "" : "Some partitions are changing owners, so these counts may be out of date.",
+    rows: snapshot.queues, key: (one) => one.handler, none: "No handlers are deployed.",
     columns: [
       { name: "Handler", cell: (one) => one.handler, kind: "break" },
       { name: "Waiting", cell: linked("waiting"), kind: "num" },
       { name: "Running", cell: linked("running"), kind: "num" },
-      told.queues.some((one) => one.in_doubt) && { name: "In doubt", cell: (one) => (one.in_doubt ? html`<a href="#doubts">${count(one.in_doubt)}</a>` : "0"), kind: "num" },
-      { name: "Oldest", cell: (one) => ago(one.since_ms, told.at_ms), kind: "num" },
+      snapshot.queues.some((one) => one.in_doubt) && { name: "In doubt", cell: (one) => (one.in_doubt ? html`<a href="#doubts">${count(one.in_doubt)}</a>` : "0"), kind: "num" },
+      { name: "Oldest", cell: (one) => ago(one.since_ms, snapshot.at_ms), kind: "num" },
       { name: "Reason", cell: (one) => html`<span class=${["paused", "no-worker"].includes(one.reason) ? "odd" : ""}>${one.detail}</span>`, kind: "whole" },
     ],
   });
@@ -38,8 +38,8 @@ function tasks(data, { query, mayAct, reload }) {
   const { state } = data;
   const isTimed = state === "delayed" || state === "retrying";
   const time = (name, field) => ({ name, cell: (one) => html`<span title=${exactly(one[field])}>${moment(one[field])}</span>`, kind: "tight" });
-  const button = (one, label, word, question, act) =>
-    html`<button aria-label="${label}: task ${one.key}" @click=${async () => (await ask(question, word, { act, keys: [one.key] })) && reload()}>${label}</button>`;
+  const button = (one, label, confirmLabel, question, act) =>
+    html`<button aria-label="${label}: task ${one.key}" @click=${async () => (await confirmAction(question, confirmLabel, { act, keys: [one.key] })) && reload()}>${label}</button>`;
   const actions = (one) => html`
     ${isTimed ? button(one, "Run now", "Run now", `Run task ${one.key} now, instead of at ${moment(one.due_ms)}?`, "run-now") : nothing}
     ${button(one, "Cancel", "Cancel task", `Cancel task ${one.key}? If it is running, it is interrupted.`, "cancel")}`;

@@ -1,6 +1,6 @@
 // Schedules and their next firing times.
 
-import { html, nothing, table, ask, now } from "../parts.js";
+import { html, nothing, table, confirmAction, runAction } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
@@ -20,9 +20,9 @@ export default {
   view({ data, loading, mayAct, reload }) {
     if (!data) return html`<p class="none">${loading ? "Loading…" : ""}</p>`;
     const act = (verb, one) => async () => {
-      const asked = { act: `schedule-${verb}`, name: one.name };
+      const params = { act: `schedule-${verb}`, name: one.name };
       const question = { remove: `Remove the schedule ${one.name}? Tasks that it has already created still run.`, run: `Run ${one.name} now, in addition to its scheduled runs?` }[verb];
-      if (await (question ? ask(question, verb === "run" ? "Run now" : "Remove", asked) : now(asked))) reload();
+      if (await (question ? confirmAction(question, verb === "run" ? "Run now" : "Remove", params) : runAction(params))) reload();
     };
     return table({
       caption: "Schedules", note: data.schedules.length ? "Times are shown in your time zone. Each cron expression uses the zone shown next to it." : "",

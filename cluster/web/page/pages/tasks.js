@@ -1,6 +1,6 @@
 // Recent runs, and the full history of one task.
 
-import { html, svg, nothing, table, attempts, errorLine, marked, options, ask } from "../parts.js";
+import { html, svg, nothing, table, attempts, errorLine, withCode, options, confirmAction } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
@@ -9,18 +9,18 @@ const STATES = {
   cancelled: "cancelled", expired: "expired", "in doubt": "in doubt",
 };
 const SINCE = { "": "Any time", 900: "Last 15 minutes", 3600: "Last hour", 86400: "Last 24 hours" };
-const looks = (state) => (state === "done" ? "good" : state === "cancelled" || state === "expired" ? "dim" : "bad");
+const stateClass = (state) => (state === "done" ? "good" : state === "cancelled" || state === "expired" ? "dim" : "bad");
 
 const filterOf = ({ handler, state, error, since, cursor }) => ({ handler, state, error, cursor, since_ms: since ? String(Date.now() - since * 1000) : "" });
 
 function search(event) {
   event.preventDefault();
-  const asked = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, value.trim()]).filter(([, value]) => value));
-  location.hash = `tasks?${new URLSearchParams(asked.key ? { key: asked.key } : asked)}`;
+  const params = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, value.trim()]).filter(([, value]) => value));
+  location.hash = `tasks?${new URLSearchParams(params.key ? { key: params.key } : params)}`;
 }
 
 // A timeline of the task's runs, with one row per node. Short runs get a minimum width, so that they stay visible.
-function lifeline(one) {
+function timeline(one) {
   const nodes = [...new Set(one.runs.map((run) => run.node))];
   const ends = one.runs.map((run) => run.ended_ms);
   const from = one.submitted_ms || Math.min(...ends.map((end, index) => end - one.runs[index].run_s * 1000));
@@ -28,14 +28,14 @@ function lifeline(one) {
   const x = (ms) => (to > from ? ((ms - from) / (to - from)) * 592 : 0);
   return html`<div class="lifeline" aria-hidden="true">${nodes.map((node) => html`<span>${node}</span><svg viewBox="0 0 600 20" preserveAspectRatio="none">
       <line class="grid" x1="0" x2="600" y1="10" y2="10"/>${one.runs.filter((run) => run.node === node).map(
-        (run) => svg`<rect class=${looks(run.state)} x=${x(run.ended_ms - run.run_s * 1000)} width=${Math.max(4, x(run.ended_ms) - x(run.ended_ms - run.run_s * 1000))} y="4" height="12"/>`,
+        (run) => svg`<rect class=${stateClass(run.state)} x=${x(run.ended_ms - run.run_s * 1000)} width=${Math.max(4, x(run.ended_ms) - x(run.ended_ms - run.run_s * 1000))} y="4" height="12"/>`,
       )}</svg>`)}
     <span></span><div class="axis"><span>${moment(from)}</span><span>${moment(to)}</span></div></div>`;
 }
 
 function event(one, run) {
   const since = one.submitted_ms ? `, ${seconds(Math.max(0, run.ended_ms - one.submitted_ms) / 1000)} after the submit` : "";
-  return html`<li class="is-${looks(run.state)}"><b>${run.attempt ? `Attempt ${run.attempt} ` : ""}${STATES[run.state] ?? run.state}</b>
+  return html`<li class="is-${stateClass(run.state)}"><b>${run.attempt ? `Attempt ${run.attempt} ` : ""}${STATES[run.state] ?? run.state}</b>
     <span class="dim"><span title=${exactly(run.ended_ms)}>${moment(run.ended_ms)}</span>${since}, on ${run.node}${run.run_s ? `, ran for ${seconds(run.run_s)}` : ""}</span>
     ${run.error ? html`<pre>${run.error}</pre>` : nothing}</li>`;
 }
@@ -47,25 +47,25 @@ function settlement(dead) {
 
 function detail(one, { mayAct, reload }) {
   const cancel = async () => {
-    const isDone = await ask(`Cancel task ${one.key}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys: [one.key] });
+    const isDone = await confirmAction(`Cancel task ${one.key}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys: [one.key] });
     if (isDone) reload();
   };
   const runNow = async () => {
-    if (await ask(`Run task ${one.key} now, instead of at ${moment(one.due_ms)}?`, "Run now", { act: "run-now", keys: [one.key] })) reload();
+    if (await confirmAction(`Run task ${one.key} now, instead of at ${moment(one.due_ms)}?`, "Run now", { act: "run-now", keys: [one.key] })) reload();
   };
   const isOpen = ["delayed", "waiting", "running", "retrying"].includes(one.state);
-  const far = one.progress, more = one.dead ?? one.doubt, given = more?.arguments ?? one.arguments;
+  const progress = one.progress, more = one.dead ?? one.doubt, argumentsText = more?.arguments ?? one.arguments;
   return html`<p><a href="#tasks">Recent runs</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
-    ${one.whys.map((text) => html`<p>${marked(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
-    ${far ? html`<p>Progress: ${far.done}${far.total ? ` of ${far.total}` : ""} ${far.note}</p>` : nothing}
+    ${one.whys.map((text) => html`<p>${withCode(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
+    ${progress ? html`<p>Progress: ${progress.done}${progress.total ? ` of ${progress.total}` : ""} ${progress.note}</p>` : nothing}
     ${mayAct && isOpen ? html`<div class="tools">${one.due_ms ? html`<button @click=${runNow}>Run now</button>` : nothing}<button @click=${cancel}>Cancel</button></div>` : nothing}
     ${one.dead ? html`<p>${settlement(one.dead)}</p>` : nothing}
     ${one.doubt ? html`<p><a href="#doubts">Resolve this task</a></p>` : nothing}
-    ${one.runs.length ? lifeline(one) : nothing}
+    ${one.runs.length ? timeline(one) : nothing}
     <ol class="life">
       ${one.submitted_ms ? html`<li><b>Accepted</b> <span class="dim" title=${exactly(one.submitted_ms)}>${moment(one.submitted_ms)}</span></li>` : nothing}
       ${one.runs.map((run) => event(one, run))}</ol>
-    ${given != null ? html`<h2>Arguments</h2><pre>${one.handler || more?.handler}(${given})</pre>` : nothing}
+    ${argumentsText != null ? html`<h2>Arguments</h2><pre>${one.handler || more?.handler}(${argumentsText})</pre>` : nothing}
     ${one.traceback ? html`<h2>Last traceback</h2><pre tabindex="0">${one.traceback}</pre>` : nothing}
     ${more?.attempts.length ? html`<details><summary>Failed attempts</summary>${attempts(more.attempts)}</details>` : nothing}
     ${one.result != null ? html`<h2>Result</h2><pre>${one.result}</pre>` : nothing}${one.no_result ? html`<p class="dim">${one.no_result}</p>` : nothing}
@@ -83,7 +83,7 @@ function recentRuns(data, query) {
     columns: [
       { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
       { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
-      { name: "State", cell: (one) => html`<span class=${looks(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
+      { name: "State", cell: (one) => html`<span class=${stateClass(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
       { name: "Finished", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
       { name: "Run time", cell: (one) => (one.run_s ? seconds(one.run_s) : "< 1 ms"), kind: "num" },
       { name: "Attempt", cell: (one) => one.attempt || "", kind: "num" },

@@ -8,17 +8,17 @@ from collections.abc import Sequence
 
 import psutil
 
-REAPED_S = 0.01
+RETRY_S = 0.01
 
 
-def await_ends(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
+def await_exits(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
     """Wait for the processes to exit, and return those that are still running after `timeout_s`."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
             return psutil.wait_procs(processes, timeout=max(0.0, deadline - time.monotonic()))[1]
         except FileNotFoundError:  # Linux 6.15 and later raise this for a process that is being reaped
-            time.sleep(REAPED_S)
+            time.sleep(RETRY_S)
 
 
 def children_of(process: psutil.Process) -> list[psutil.Process]:
@@ -28,8 +28,8 @@ def children_of(process: psutil.Process) -> list[psutil.Process]:
         return []
 
 
-def send(process: psutil.Process, number: signal.Signals) -> None:
+def send_signal(process: psutil.Process, signum: signal.Signals) -> None:
     try:
-        process.send_signal(number)
+        process.send_signal(signum)
     except psutil.NoSuchProcess:
         return
