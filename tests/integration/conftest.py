@@ -11,7 +11,7 @@ import pytest
 from quorate.executor import Form, Limits
 from tests.integration.key_service.raw_peer import Loop
 from tests.integration.runners.runner_driver import Runner
-from tests.integration.standalone_executor.executor_desk import HANDLERS, Desk
+from tests.integration.standalone_executor.executor_desk import HANDLERS, ExecutorHarness
 
 RUNNERS = Path(__file__).with_name("runners")
 
@@ -33,12 +33,12 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 @pytest.fixture
-def desk(module: str) -> Iterator[Callable[..., Desk]]:
+def make_harness(module: str) -> Iterator[Callable[..., ExecutorHarness]]:
     """Yield a factory of executors that are stopped after the test."""
     with contextlib.ExitStack() as stack:
 
-        def make(workers: int = 1, limits: Limits | None = None) -> Desk:
-            made = Desk([module], workers, limits)
+        def make(workers: int = 1, limits: Limits | None = None) -> ExecutorHarness:
+            made = ExecutorHarness([module], workers, limits)
             stack.callback(made.executor.stop, 0.0)
             return made
 

@@ -8,7 +8,7 @@ from quorate.executor import CheckResult, GiveUp, Outcome, Source, Task, decide,
 from tests.integration.standalone_executor import executor_desk
 
 
-class Desk(executor_desk.Desk):
+class Desk(executor_desk.ExecutorHarness):
     """`doubled`: tasks that got more than one outcome."""
 
     def __init__(self, *sources: Source) -> None:

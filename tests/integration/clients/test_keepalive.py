@@ -19,7 +19,7 @@ from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.executor.remote_workers.keepalive import PING_EVERY_MS
 from quorate.executor.rpc import RemoteWorker, remote_worker
-from tests.integration.standalone_executor.executor_desk import Desk, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
 
@@ -128,17 +128,17 @@ def test_a_slow_handshake_succeeds(nat: Nat) -> None:
 
 def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     speed_up(monkeypatch, remote_worker, INTERVALS + TIMEOUTS)
-    desk = Desk(())
+    harness = ExecutorHarness(())
     try:
         with (
-            nat_before(f"127.0.0.1:{desk.executor.listen('127.0.0.1:0', return_s=60)}") as nat,
+            nat_before(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0', return_s=60)}") as nat,
             RemoteWorker(nat.address, ["tests.contracts.runners.sync_handlers"], slots=1),
         ):
-            await_that(lambda: "echo" in desk.executor.handlers, "the worker did not connect")
-            assert desk.value("echo", "before") == "before"  # the worker now knows its session
+            await_that(lambda: "echo" in harness.executor.handlers, "the worker did not connect")
+            assert harness.value("echo", "before") == "before"  # the worker now knows its session
             nat.drop()
             dropped = len(nat.connections)
             await_that(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
-            assert desk.value("echo", "again") == "again"
+            assert harness.value("echo", "again") == "again"
     finally:
-        desk.executor.stop(0.0)
+        harness.executor.stop(0.0)

@@ -28,7 +28,7 @@ HANDLERS = ("tests.integration.delays.delayed_handlers",)
 WITHIN_S = 60.0
 
 
-class Ground:
+class ClusterHarness:
     """A cluster, a client, and the file in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int) -> None:
@@ -56,116 +56,116 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("delayed"), kafka, nodes=1)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("delayed"), kafka, nodes=1)
     yield made
     made.client.close()
     made.cluster.down()
 
 
 @pytest.mark.parametrize("when_due", ["run", "requeue"])
-def test_a_delayed_task_runs_once_and_not_early(ground: Ground, when_due: str) -> None:
-    file = str(ground.file)
+def test_a_delayed_task_runs_once_and_not_early(harness: ClusterHarness, when_due: str) -> None:
+    file = str(harness.file)
     before_s = time.time()
-    soon = ground.client.submit("note", file, 0, delay_s=0.05, when_due=when_due)
-    later = ground.client.submit("note", file, 0, delay_s=2, when_due=when_due)
+    soon = harness.client.submit("note", file, 0, delay_s=0.05, when_due=when_due)
+    later = harness.client.submit("note", file, 0, delay_s=2, when_due=when_due)
     at = datetime.now(UTC) + timedelta(seconds=1)
-    then = ground.client.submit("note", file, 0, at=at, when_due=when_due)
-    past = ground.client.submit("note", file, 0, at=at - timedelta(days=1), when_due=when_due)
-    soon_s, later_s, then_s, _ = ground.begun(soon, later, then, past)
+    then = harness.client.submit("note", file, 0, at=at, when_due=when_due)
+    past = harness.client.submit("note", file, 0, at=at - timedelta(days=1), when_due=when_due)
+    soon_s, later_s, then_s, _ = harness.begun(soon, later, then, past)
     assert soon_s >= before_s + 0.05
     assert later_s >= before_s + 2
     assert then_s >= at.timestamp()
 
 
-def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(ground: Ground) -> None:
+def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(harness: ClusterHarness) -> None:
     at = datetime.now(UTC) + timedelta(days=200)
-    far = ground.client.submit("note", str(ground.file), 0, at=at, when_due="requeue")
-    soon = ground.client.submit("note", str(ground.file), 0, delay_s=0.5)
+    far = harness.client.submit("note", str(harness.file), 0, at=at, when_due="requeue")
+    soon = harness.client.submit("note", str(harness.file), 0, delay_s=0.5)
     told = far.status()
     assert (told.state, told.when_due) == (TaskState.DELAYED, "requeue")
     assert 0 <= told.due_ms / 1000 - at.timestamp() < 0.002
-    ground.begun(soon)
+    harness.begun(soon)
     assert soon.status().state is TaskState.DONE
 
 
-def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(ground: Ground) -> None:
+def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: ClusterHarness) -> None:
     # Given: some seconds of work, which cannot start before both delayed tasks are due
-    file = str(ground.file)
-    ground.client.pause("handler:note")
-    waiting = ground.client.submit_many("note", [(file, 0.02)] * 250)
+    file = str(harness.file)
+    harness.client.pause("handler:note")
+    waiting = harness.client.submit_many("note", [(file, 0.02)] * 250)
     # When
-    run = ground.client.submit("note", file, 0, delay_s=0.5)
-    requeue = ground.client.submit("note", file, 0, delay_s=0.5, when_due="requeue")
+    run = harness.client.submit("note", file, 0, delay_s=0.5)
+    requeue = harness.client.submit("note", file, 0, delay_s=0.5, when_due="requeue")
     until(lambda: TaskState.DELAYED not in (run.status().state, requeue.status().state), "both are due", WITHIN_S)
-    ground.client.resume("handler:note")
+    harness.client.resume("handler:note")
     # Then
-    run_s, requeue_s, *others_s = ground.begun(run, requeue, *waiting)
+    run_s, requeue_s, *others_s = harness.begun(run, requeue, *waiting)
     assert sum(at > run_s for at in others_s) > 100
     assert sum(at > requeue_s for at in others_s) < 50  # workers take several tasks at a time
 
 
-def test_a_unique_value_and_a_guarantee_hold_for_delayed_tasks(ground: Ground) -> None:
-    file = str(ground.file)
-    first = ground.client.submit("note", file, 0, delay_s=1, unique="once", guarantee=Guarantee.AT_MOST_ONCE)
-    second = ground.client.submit("note", file, 0, unique="once")
+def test_a_unique_value_and_a_guarantee_hold_for_delayed_tasks(harness: ClusterHarness) -> None:
+    file = str(harness.file)
+    first = harness.client.submit("note", file, 0, delay_s=1, unique="once", guarantee=Guarantee.AT_MOST_ONCE)
+    second = harness.client.submit("note", file, 0, unique="once")
     assert first.key == second.key
-    ground.begun(first)
-    assert ground.client.status(first.key).state is TaskState.DONE
+    harness.begun(first)
+    assert harness.client.status(first.key).state is TaskState.DONE
 
 
-def test_an_expired_task_never_starts(ground: Ground) -> None:
+def test_an_expired_task_never_starts(harness: ClusterHarness) -> None:
     # Given: work that takes longer than the tasks behind it may wait
-    file = str(ground.file)
-    ground.client.pause("handler:note")  # so that none of the work is done before they are queued
-    ground.client.submit_many("note", [(file, 0.05)] * 40)
+    file = str(harness.file)
+    harness.client.pause("handler:note")  # so that none of the work is done before they are queued
+    harness.client.submit_many("note", [(file, 0.05)] * 40)
     late = [
-        ground.client.submit("note", file, 0, expires_s=0.3),
-        ground.client.submit("note", file, 0, expires_s=0.3, delay_s=0.1, when_due="requeue"),
-        ground.client.submit("note", file, 0, expires_s=0.3, guarantee=Guarantee.AT_MOST_ONCE),
+        harness.client.submit("note", file, 0, expires_s=0.3),
+        harness.client.submit("note", file, 0, expires_s=0.3, delay_s=0.1, when_due="requeue"),
+        harness.client.submit("note", file, 0, expires_s=0.3, guarantee=Guarantee.AT_MOST_ONCE),
     ]
-    timely = ground.client.submit("note", file, 0, expires_s=3600)
-    ground.client.resume("handler:note")
+    timely = harness.client.submit("note", file, 0, expires_s=3600)
+    harness.client.resume("handler:note")
     # Then
-    ground.begun(timely)
+    harness.begun(timely)
     keys = [handle.key for handle in late]
-    ground.client.wait(keys, WITHIN_S)
-    assert [one.state for one in ground.client.statuses(keys)] == [TaskState.EXPIRED] * 3
-    assert not ground.runs().keys() & set(keys)
+    harness.client.wait(keys, WITHIN_S)
+    assert [one.state for one in harness.client.statuses(keys)] == [TaskState.EXPIRED] * 3
+    assert not harness.runs().keys() & set(keys)
     with pytest.raises(TaskDead, match="expired"):
         late[0].result()
 
 
 @pytest.mark.slow
-def test_a_long_running_task_does_not_hold_back_the_offset_of_its_delay_tier(ground: Ground) -> None:
+def test_a_long_running_task_does_not_hold_back_the_offset_of_its_delay_tier(harness: ClusterHarness) -> None:
     """All lanes share the tier's partitions, so an hour-long run would block every later offset."""
     # Given
-    long = ground.client.submit("note", str(ground.file), 18.0, delay_s=0.05)
-    group, near = delay_group(ground.prefix), delay_topic(ground.prefix, None)
-    lag = LagReader(ground.kafka, group, [near])
+    long = harness.client.submit("note", str(harness.file), 18.0, delay_s=0.05)
+    group, near = delay_group(harness.prefix), delay_topic(harness.prefix, None)
+    lag = LagReader(harness.kafka, group, [near])
     # When its offset is committed
     deadline = time.monotonic() + WITHIN_S
-    while not ground.runs()[long.key] or lag.read()[near] > 0:
+    while not harness.runs()[long.key] or lag.read()[near] > 0:
         assert time.monotonic() < deadline
         time.sleep(0.2)
     lag.close()
     # Then it is still running, and runs only once
     told = long.status()
     assert (told.state, told.attempt) == (TaskState.RUNNING, 1)
-    ground.begun(long)
+    harness.begun(long)
 
 
-def test_invalid_delay_options_are_refused(ground: Ground) -> None:
+def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
     with pytest.raises(Refused, match=r"400 days"):
-        ground.client.submit("note", "", 0, delay_s=1e9)
+        harness.client.submit("note", "", 0, delay_s=1e9)
     with pytest.raises(Refused, match="use one of run, requeue"):
-        ground.client.submit("note", "", 0, delay_s=1, when_due="tomorrow")
+        harness.client.submit("note", "", 0, delay_s=1, when_due="tomorrow")
 
 
 @pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
 def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(tmp_path: Path, kafka: str, count: int) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
-    crossed = Ground(tmp_path, kafka, nodes=3)
+    crossed = ClusterHarness(tmp_path, kafka, nodes=3)
     spread_s = max(4.0, count / 5_000)
     first_s = time.time() + 15.0 + 2 * spread_s
     due_s = [first_s + spread_s * number / count for number in range(count)]

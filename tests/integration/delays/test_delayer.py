@@ -41,7 +41,7 @@ def grants(epoch: int = 1, *, is_clean: bool = False, is_leaving: bool = False) 
     return dict.fromkeys(range(PARTITIONS), Grant(epoch, is_clean, is_leaving))
 
 
-class Basin:
+class Inbox:
     """Records the tasks that the delayer offers, and leaves them open."""
 
     def __init__(self) -> None:
@@ -65,11 +65,11 @@ class Clock:
         return time.time() + self.ahead_s
 
 
-class Ground:
+class DelayerHarness:
     def __init__(self, kafka: str, prefix: str) -> None:
         self.kafka, self.prefix = kafka, prefix
         ensure_topics(kafka, all_topics(prefix))
-        self.basin, self.clock = Basin(), Clock()
+        self.inbox, self.clock = Inbox(), Clock()
         self.producer = TaskProducer(kafka, acks="all", name="test")
         self.failures: queue.SimpleQueue[BaseException] = queue.SimpleQueue()
         self._ended = contextlib.ExitStack()
@@ -86,7 +86,7 @@ class Ground:
             self.prefix,
             self.producer,
             self.keys,
-            self.basin,
+            self.inbox,
             name="test",
             lane_for=lambda handler, kind: handler,
             flushes=FlushBarrier(None),
@@ -107,7 +107,7 @@ class Ground:
 
     def fired(self) -> int:
         """Wait for the next task that the delayer offers, and return its key."""
-        records = self.basin.records.get(timeout=WITHIN_S)
+        records = self.inbox.records.get(timeout=WITHIN_S)
         (key,) = records.keys
         return decode_key(key)
 
@@ -149,121 +149,127 @@ class Ground:
 
 
 @pytest.fixture
-def ground(kafka: str, topic_prefix: str) -> Iterator[Ground]:
-    made = Ground(kafka, topic_prefix)
+def harness(kafka: str, topic_prefix: str) -> Iterator[DelayerHarness]:
+    made = DelayerHarness(kafka, topic_prefix)
     yield made
     made.close()
     assert made.failures.empty(), repr(made.failures.get())
 
 
-def test_a_clock_jump_shifts_due_times_and_is_logged(ground: Ground, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_clock_jump_shifts_due_times_and_is_logged(harness: DelayerHarness, caplog: pytest.LogCaptureFixture) -> None:
     # Given
-    delayer = ground.start()
-    ground.delay(3, 0.0)
-    assert ground.fired() == 3
-    ground.delay(1, 14.0)
-    ground.await_true(lambda: delayer.counters["near"] == 1)
+    delayer = harness.start()
+    harness.delay(3, 0.0)
+    assert harness.fired() == 3
+    harness.delay(1, 14.0)
+    harness.await_true(lambda: delayer.counters["near"] == 1)
     # When the clock is set back, and another task is due soon by the old time
     with caplog.at_level(logging.WARNING):
-        ground.clock.ahead_s = -8.0
-        ground.delay(2, 0.5)
-        ground.await_true(lambda: "by_s=-8" in caplog.text)
-        ground.await_true(lambda: delayer.counters["near"] == 2)
+        harness.clock.ahead_s = -8.0
+        harness.delay(2, 0.5)
+        harness.await_true(lambda: "by_s=-8" in caplog.text)
+        harness.await_true(lambda: delayer.counters["near"] == 2)
         time.sleep(1.0)  # there is no event to wait for when nothing should happen
-        assert ground.basin.records.empty()
+        assert harness.inbox.records.empty()
         # When the clock is set forward
-        ground.clock.ahead_s = 4.0
-        assert ground.fired() == 2
-        ground.await_true(lambda: "by_s=12" in caplog.text)
+        harness.clock.ahead_s = 4.0
+        assert harness.fired() == 2
+        harness.await_true(lambda: "by_s=12" in caplog.text)
     assert delayer.counters["near"] == 1
 
 
-def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(ground: Ground) -> None:
+def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(harness: DelayerHarness) -> None:
     # Given a running task, and a task that is due soon
-    first = ground.start()
-    ground.delay(1, 0.0)
-    assert ground.fired() == 1
-    ground.delay(2, 6.0)
-    ground.await_true(lambda: first.counters["near"] == 1)
+    first = harness.start()
+    harness.delay(1, 0.0)
+    assert harness.fired() == 1
+    harness.delay(2, 6.0)
+    harness.await_true(lambda: first.counters["near"] == 1)
     # When
     first.stop()
     # Then
-    assert ground.basin.records.empty()
-    assert len(ground.basin.lost) == 1
-    ground.start()
-    again = ground.basin.records.get(timeout=WITHIN_S)
+    assert harness.inbox.records.empty()
+    assert len(harness.inbox.lost) == 1
+    harness.start()
+    again = harness.inbox.records.get(timeout=WITHIN_S)
     assert (again.keys, again.suspect_below > 0) == ((encode_key(1),), True)
-    then = ground.basin.records.get(timeout=WITHIN_S)
+    then = harness.inbox.records.get(timeout=WITHIN_S)
     assert (then.keys, then.suspect_below) == ((encode_key(2),), 0)
 
 
-def test_long_requeued_and_returned_tasks_go_to_the_task_topic(ground: Ground) -> None:
-    delayer = ground.start()
-    ground.delay(1, 0.0, lane="cpu-long")
-    ground.delay(2, 0.0, queue="normal")
-    ground.await_true(lambda: ground.queued("cpu-long", DUE) == [1])
-    ground.await_true(lambda: ground.queued("cpu-short", "normal") == [2])
+def test_long_requeued_and_returned_tasks_go_to_the_task_topic(harness: DelayerHarness) -> None:
+    delayer = harness.start()
+    harness.delay(1, 0.0, lane="cpu-long")
+    harness.delay(2, 0.0, queue="normal")
+    harness.await_true(lambda: harness.queued("cpu-long", DUE) == [1])
+    harness.await_true(lambda: harness.queued("cpu-short", "normal") == [2])
     for key, was_dispatched in ((3, False), (4, True)):
-        ground.delay(key, 0.0)
-        offered = ground.basin.records.get(timeout=WITHIN_S)
+        harness.delay(key, 0.0)
+        offered = harness.inbox.records.get(timeout=WITHIN_S)
         assert (offered.place.source, offered.place.queue.priority) == (Source.TIER, DUE)
         delayer.give_back(offered.place, offered.offsets, was_dispatched)
-    ground.await_true(lambda: ground.completed() == 4)
-    assert ground.queued("cpu-short", DUE) == [3]
-    assert ground.queued("cpu-short", DUE, is_claimed=True) == [4]
-    assert ground.basin.records.empty()
+    harness.await_true(lambda: harness.completed() == 4)
+    assert harness.queued("cpu-short", DUE) == [3]
+    assert harness.queued("cpu-short", DUE, is_claimed=True) == [4]
+    assert harness.inbox.records.empty()
 
 
-def test_a_long_running_task_releases_its_tier_offset_once_claimed(ground: Ground) -> None:
+def test_a_long_running_task_releases_its_tier_offset_once_claimed(harness: DelayerHarness) -> None:
     # Given a run that does not end
-    ground.start()
-    ground.delay(1, 0.0)
-    assert ground.fired() == 1
+    harness.start()
+    harness.delay(1, 0.0)
+    assert harness.fired() == 1
     # When
-    ground.await_true(lambda: len(ground.basin.lost) == 1)
-    assert ground.queued("cpu-short", DUE, is_claimed=True) == []
-    ground.keys.claim([(1, 0)])
+    harness.await_true(lambda: len(harness.inbox.lost) == 1)
+    assert harness.queued("cpu-short", DUE, is_claimed=True) == []
+    harness.keys.claim([(1, 0)])
     # Then the reader of the task topic must ask the ledger first
-    ground.await_true(lambda: ground.queued("cpu-short", DUE, is_claimed=True) == [1])
-    ground.await_true(lambda: ground.completed() == 1)
+    harness.await_true(lambda: harness.queued("cpu-short", DUE, is_claimed=True) == [1])
+    harness.await_true(lambda: harness.completed() == 1)
 
 
-def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to_the_next_owner(ground: Ground) -> None:
+def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to_the_next_owner(
+    harness: DelayerHarness,
+) -> None:
     # Given a running task, and one that is not due yet
-    first = ground.start()
-    ground.delay(1, 0.0)
-    running = ground.basin.records.get(timeout=WITHIN_S).place
-    ground.delay(2, 14.0)
-    ground.await_true(lambda: first.counters["near"] == 1)
+    first = harness.start()
+    harness.delay(1, 0.0)
+    running = harness.inbox.records.get(timeout=WITHIN_S).place
+    harness.delay(2, 14.0)
+    harness.await_true(lambda: first.counters["near"] == 1)
     # When
     first.assign(grants(is_leaving=True))
-    ground.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
+    harness.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
     # Then
-    assert (ground.basin.lost, first.has_released(running.partition, 1)) == ([running], False)
-    ground.keys.claim([(1, 0)])
-    ground.await_true(lambda: first.has_released(running.partition, 1))
-    assert (ground.completed(), ground.queued("cpu-short", DUE, is_claimed=True)) == (1, [1])
+    assert (harness.inbox.lost, first.has_released(running.partition, 1)) == ([running], False)
+    harness.keys.claim([(1, 0)])
+    harness.await_true(lambda: first.has_released(running.partition, 1))
+    assert (harness.completed(), harness.queued("cpu-short", DUE, is_claimed=True)) == (1, [1])
     # When the same node gets the partitions back after the other task is due
-    ground.clock.ahead_s = 20.0
+    harness.clock.ahead_s = 20.0
     first.assign(grants(2, is_clean=True))
-    offered = ground.basin.records.get(timeout=WITHIN_S)
+    offered = harness.inbox.records.get(timeout=WITHIN_S)
     assert (offered.keys, offered.suspect_below) == ((encode_key(2),), 0)
 
 
 def test_commits_are_repeated_until_members_of_an_earlier_version_have_left_the_group(
-    ground: Ground, caplog: pytest.LogCaptureFixture
+    harness: DelayerHarness, caplog: pytest.LogCaptureFixture
 ) -> None:
     # Given
-    settings = {"bootstrap.servers": ground.kafka, "group.id": delay_group(ground.prefix), "enable.auto.commit": False}
+    settings = {
+        "bootstrap.servers": harness.kafka,
+        "group.id": delay_group(harness.prefix),
+        "enable.auto.commit": False,
+    }
     with contextlib.closing(Consumer(settings)) as member:
-        member.subscribe([delay_topic(ground.prefix, None)])
-        ground.await_true(lambda: member.poll(0.05) is None and bool(member.assignment()))
-        ground.start()
-        ground.delay(1, 0.0, queue="normal")
-        ground.await_true(lambda: "delay_offsets_not_committed" in caplog.text)
+        member.subscribe([delay_topic(harness.prefix, None)])
+        harness.await_true(lambda: member.poll(0.05) is None and bool(member.assignment()))
+        harness.start()
+        harness.delay(1, 0.0, queue="normal")
+        harness.await_true(lambda: "delay_offsets_not_committed" in caplog.text)
         # Then reading continues
-        ground.delay(2, 0.0, queue="normal")
-        ground.await_true(lambda: sorted(ground.queued("cpu-short", "normal")) == [1, 2])
-        assert ground.completed() == 0
+        harness.delay(2, 0.0, queue="normal")
+        harness.await_true(lambda: sorted(harness.queued("cpu-short", "normal")) == [1, 2])
+        assert harness.completed() == 0
     # When the member has left
-    ground.await_true(lambda: ground.completed() == 2)
+    harness.await_true(lambda: harness.completed() == 2)

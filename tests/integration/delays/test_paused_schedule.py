@@ -21,7 +21,7 @@ pytestmark = pytest.mark.integration
 WITHIN_S = 10.0
 
 
-class Ground:
+class ScheduleHarness:
     """A one-node ledger with an hourly schedule, and the operator's API for it."""
 
     def __init__(self, keys: KeyService, table: SchedulesTable) -> None:
@@ -51,23 +51,23 @@ class Ground:
 
 
 @pytest.fixture
-def ground(tmp_path: Path) -> Iterator[Ground]:
+def harness(tmp_path: Path) -> Iterator[ScheduleHarness]:
     table = SchedulesTable()
     with KeyService(free_addresses(1)[0], [], tmp_path, tables=[table]) as keys:
-        yield Ground(keys, table)
+        yield ScheduleHarness(keys, table)
 
 
-def test_a_firing_prepared_before_a_pause_is_refused(ground: Ground) -> None:
-    late = ground.decision()
-    ground.change("pause")
+def test_a_firing_prepared_before_a_pause_is_refused(harness: ScheduleHarness) -> None:
+    late = harness.decision()
+    harness.change("pause")
     with pytest.raises(Refused, match="decided by another node"):
-        ground.keys.command(late)
-    assert (ground.state().fired, ground.state().is_paused) == (0, True)
+        harness.keys.command(late)
+    assert (harness.state().fired, harness.state().is_paused) == (0, True)
 
 
-def test_a_resumed_schedule_fires(ground: Ground) -> None:
-    ground.change("pause")
-    ground.change("pause")
-    ground.change("resume")
-    ground.keys.command(ground.decision())
-    assert ground.state().fired == 1
+def test_a_resumed_schedule_fires(harness: ScheduleHarness) -> None:
+    harness.change("pause")
+    harness.change("pause")
+    harness.change("resume")
+    harness.keys.command(harness.decision())
+    assert harness.state().fired == 1

@@ -11,16 +11,16 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.scheduler import Scheduler
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.executor import Guarantee, Handler
-from tests.integration.delays.test_paused_schedule import ground  # noqa: F401
+from tests.integration.delays.test_paused_schedule import harness  # noqa: F401
 from tests.integration.limits.test_steering import until
 
 pytestmark = pytest.mark.integration
 
 
-def test_held_firings_are_logged_once(ground, caplog):  # noqa: F811
-    keys, failures = ground.keys, []
+def test_held_firings_are_logged_once(harness, caplog):  # noqa: F811
+    keys, failures = harness.keys, []
     for _ in range(5):
-        keys.command(ground.decision())
+        keys.command(harness.decision())
     with ExitStack() as stops:
         producer = TaskProducer("127.0.0.1:1", acks="all", name="test")
         stops.callback(producer.stop, 0.5)
@@ -37,7 +37,7 @@ def test_held_firings_are_logged_once(ground, caplog):  # noqa: F811
             writes_task_log=lambda: True,
         )
         scheduler = Scheduler(
-            keys.leader(), ground.table, threading.Event(), keys, submits, producer, failed=failures.append
+            keys.leader(), harness.table, threading.Event(), keys, submits, producer, failed=failures.append
         )
         scheduler.start()
         stops.callback(scheduler.stop)

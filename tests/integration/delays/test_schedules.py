@@ -21,7 +21,7 @@ HANDLERS = ("tests.integration.delays.scheduled_handlers",)
 WITHIN_S = 60.0
 
 
-class Ground:
+class ClusterHarness:
     """Three nodes, a client, and a folder with one file per fire time."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
@@ -73,8 +73,8 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("schedules"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("schedules"), kafka)
     yield made
     made.close()
 
@@ -86,10 +86,10 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-def each_second_ran_once(ground: Ground, name: str) -> int:
+def each_second_ran_once(harness: ClusterHarness, name: str) -> int:
     """Check that the schedule ran exactly once per second, and return the number of firings."""
-    view = ground.end(name)
-    runs = ground.runs(name)
+    view = harness.end(name)
+    runs = harness.runs(name)
     assert view.skipped == ""
     assert [len(lines) for lines in runs.values()] == [1] * view.fired
     first = min(runs)
@@ -97,55 +97,55 @@ def each_second_ran_once(ground: Ground, name: str) -> int:
     return view.fired
 
 
-def kill_leaders(ground: Ground, name: str, *, kills: int, firings: int) -> None:
+def kill_leaders(harness: ClusterHarness, name: str, *, kills: int, firings: int) -> None:
     """Kill and restart each leader as soon as it has fired, until there were enough kills and firings."""
     killed = fired = 0
     while killed < kills or fired < firings:
-        until(lambda seen=fired: ground.look(name).fired > seen, "somebody fires")  # type: ignore[misc]
-        leader = ground.leader()
+        until(lambda seen=fired: harness.look(name).fired > seen, "somebody fires")  # type: ignore[misc]
+        leader = harness.leader()
         if leader:
-            fired = ground.look(name).fired
-            ground.cluster.kill(leader)
-            ground.cluster.start_node(leader)
+            fired = harness.look(name).fired
+            harness.cluster.kill(leader)
+            harness.cluster.start_node(leader)
             killed += 1
 
 
-def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(ground: Ground) -> None:
-    ground.add("ticks", "tick", every_s=1)
-    kill_leaders(ground, "ticks", kills=2, firings=5)
-    assert each_second_ran_once(ground, "ticks") >= 5
+def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(harness: ClusterHarness) -> None:
+    harness.add("ticks", "tick", every_s=1)
+    kill_leaders(harness, "ticks", kills=2, firings=5)
+    assert each_second_ran_once(harness, "ticks") >= 5
 
 
 @pytest.mark.slow
-def test_no_firing_is_lost_or_duplicated_in_two_minutes_of_leader_kills(ground: Ground) -> None:
-    ground.add("long", "tick", every_s=1)
-    kill_leaders(ground, "long", kills=20, firings=120)
-    assert each_second_ran_once(ground, "long") >= 120
+def test_no_firing_is_lost_or_duplicated_in_two_minutes_of_leader_kills(harness: ClusterHarness) -> None:
+    harness.add("long", "tick", every_s=1)
+    kill_leaders(harness, "long", kills=20, firings=120)
+    assert each_second_ran_once(harness, "long") >= 120
 
 
-def test_a_stop_of_the_whole_cluster_loses_nothing(ground: Ground) -> None:
-    ground.add("stopped", "tick", every_s=1)
-    until(lambda: len(ground.runs("stopped")) >= 1, "it has begun")
-    for node in ground.nodes:
-        ground.cluster.kill(node["name"])
-    ground.cluster.up()
-    each_second_ran_once(ground, "stopped")
+def test_a_stop_of_the_whole_cluster_loses_nothing(harness: ClusterHarness) -> None:
+    harness.add("stopped", "tick", every_s=1)
+    until(lambda: len(harness.runs("stopped")) >= 1, "it has begun")
+    for node in harness.nodes:
+        harness.cluster.kill(node["name"])
+    harness.cluster.up()
+    each_second_ran_once(harness, "stopped")
 
 
-def test_manual_runs_with_overlap_queue_do_not_overlap(ground: Ground) -> None:
-    ground.add("queued", "last", every_s=3600, overlap="queue", arguments={"for_s": 0.3})
-    keys = [ground.client.schedules.run("queued").key for _ in range(3)]
-    ground.client.wait(keys, WITHIN_S)
-    spans = [tuple(map(float, lines)) for lines in ground.runs("queued").values()]
+def test_manual_runs_with_overlap_queue_do_not_overlap(harness: ClusterHarness) -> None:
+    harness.add("queued", "last", every_s=3600, overlap="queue", arguments={"for_s": 0.3})
+    keys = [harness.client.schedules.run("queued").key for _ in range(3)]
+    harness.client.wait(keys, WITHIN_S)
+    spans = [tuple(map(float, lines)) for lines in harness.runs("queued").values()]
     assert len(spans) == 3
     assert all(later[0] >= sooner[1] for sooner, later in pairwise(spans))
 
 
-def test_firings_wait_while_no_node_has_their_handler(ground: Ground) -> None:
-    ground.add("held", "tick", every_s=1)
-    until(lambda: len(ground.runs("held")) >= 1, "it has begun")
-    source = f"source:{ground.client.handlers()[0].sources[0].name}"
-    ground.client.pause(source)
-    until(lambda: ground.look("held").waiting >= 2, "two firings wait")
-    ground.client.resume(source)
-    each_second_ran_once(ground, "held")
+def test_firings_wait_while_no_node_has_their_handler(harness: ClusterHarness) -> None:
+    harness.add("held", "tick", every_s=1)
+    until(lambda: len(harness.runs("held")) >= 1, "it has begun")
+    source = f"source:{harness.client.handlers()[0].sources[0].name}"
+    harness.client.pause(source)
+    until(lambda: harness.look("held").waiting >= 2, "two firings wait")
+    harness.client.resume(source)
+    each_second_ran_once(harness, "held")

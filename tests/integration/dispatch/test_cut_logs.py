@@ -15,7 +15,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
 from quorate.cluster.values.log.log_events import Closed, Opened, Progress
 from quorate.cluster.values.log.topics import tasks_topic
-from tests.integration.delays.test_delayer import Ground
+from tests.integration.delays.test_delayer import DelayerHarness
 from tests.integration.dispatch.scanned_log import QUEUE, ScannedLog, committed, store, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -58,15 +58,15 @@ def cut_broker(broker: DevBroker, tmp_path: Path) -> CutBroker:
 def store_everywhere(kafka: str, keys: Sequence[int], prefixes: Sequence[str] = CASES) -> None:
     for prefix in prefixes:
         store(kafka, tasks_topic(prefix), keys)
-    with contextlib.closing(Ground(kafka, "delays")) as ground:
+    with contextlib.closing(DelayerHarness(kafka, "delays")) as harness:
         for key in keys:
-            ground.delay(key, 0.0, lane="cpu-long", queue="low")
+            harness.delay(key, 0.0, lane="cpu-long", queue="low")
 
 
 def await_delayed(kafka: str, keys: Sequence[int]) -> None:
-    with contextlib.closing(Ground(kafka, "delays")) as ground:
-        ground.start(is_clean=True)
-        until(lambda: set(keys) <= set(ground.queued("cpu-long", "low")))
+    with contextlib.closing(DelayerHarness(kafka, "delays")) as harness:
+        harness.start(is_clean=True)
+        until(lambda: set(keys) <= set(harness.queued("cpu-long", "low")))
 
 
 def read_to_the_end(log: ScannedLog, checkpoint: Checkpoint | None = None) -> Progress:

@@ -33,7 +33,7 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-class Ground:
+class ClusterHarness:
     """A one-node cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
@@ -67,80 +67,82 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("doubts"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("doubts"), kafka)
     yield made
     made.close()
 
 
 @pytest.mark.parametrize("after", [0, 2])
 def test_a_task_in_doubt_is_parked_and_reruns_without_a_check_when_the_operator_retries_it(
-    ground: Ground, tmp_path: Path, after: int
+    harness: ClusterHarness, tmp_path: Path, after: int
 ) -> None:
-    with ledger_member(ground.client, tmp_path) as member:
+    with ledger_member(harness.client, tmp_path) as member:
         # Given: two tasks in doubt
         keys = list(member.reserve(2))
         member.claim([(key, after) for key in keys])
         member.doubt(keys, "the bank does not answer")
         for key in keys:
-            ground.store(key, "once", after=after, **{CLAIMED: True})
-        until(lambda: ground.counted("parked_waiting") == 2, "both wait")
-        assert ground.client.status(keys[0]).state is TaskState.IN_DOUBT
-        [page] = ground.client.doubts(keys)
+            harness.store(key, "once", after=after, **{CLAIMED: True})
+        until(lambda: harness.counted("parked_waiting") == 2, "both wait")
+        assert harness.client.status(keys[0]).state is TaskState.IN_DOUBT
+        [page] = harness.client.doubts(keys)
         assert all(abs(one.since_ms / 1000 - time.time()) < WITHIN_S for one in page.doubts)
         # When
         retried, done = keys
-        ground.client.resolve_doubts([retried], "retry")
-        ground.client.resolve_doubts([done], "executed")
+        harness.client.resolve_doubts([retried], "retry")
+        harness.client.resolve_doubts([done], "executed")
         # Then
-        assert ground.ended(retried) is TaskState.DONE
-        assert ground.lines(retried) == [f"run-{after + 2}"]
-        assert ground.ended(done) is TaskState.DONE
-        assert ground.lines(done) == []
-        until(lambda: ground.counted("parked_waiting") == 0, "nothing waits")
+        assert harness.ended(retried) is TaskState.DONE
+        assert harness.lines(retried) == [f"run-{after + 2}"]
+        assert harness.ended(done) is TaskState.DONE
+        assert harness.lines(done) == []
+        until(lambda: harness.counted("parked_waiting") == 0, "nothing waits")
 
 
-def test_an_abandoned_task_is_dead_lettered_and_retried_as_a_new_task(ground: Ground, tmp_path: Path) -> None:
-    with ledger_member(ground.client, tmp_path) as member:
+def test_an_abandoned_task_is_dead_lettered_and_retried_as_a_new_task(harness: ClusterHarness, tmp_path: Path) -> None:
+    with ledger_member(harness.client, tmp_path) as member:
         # Given a claim whose session has ended
         [key] = member.reserve(1)
         member.claim([(key, 0)])
-        with reborn(member, ground.client, tmp_path):
-            ground.store(key, "at_most_once")
+        with reborn(member, harness.client, tmp_path):
+            harness.store(key, "at_most_once")
             # Then
-            assert ground.ended(key) is TaskState.DEAD
-            until(lambda: ground.counted("dead_open") == 1, "it is counted among the dead")
+            assert harness.ended(key) is TaskState.DEAD
+            until(lambda: harness.counted("dead_open") == 1, "it is counted among the dead")
             chosen = DeadFilter(outcome="abandoned")
-            [one] = [one for page in ground.client.dead(chosen) for one in page.tasks]
+            [one] = [one for page in harness.client.dead(chosen) for one in page.tasks]
             assert (one.key, one.handler, one.outcome) == (key, "at_most_once", "abandoned")
             assert "may have run" in one.error
-            assert [one for page in ground.client.dead(DeadFilter(outcome="dead")) for one in page.tasks] == []
+            assert [one for page in harness.client.dead(DeadFilter(outcome="dead")) for one in page.tasks] == []
             # When
-            [retry] = [one for page in ground.client.settle_dead("retry", chosen) for one in page.tasks]
+            [retry] = [one for page in harness.client.settle_dead("retry", chosen) for one in page.tasks]
             # Then
-            assert ground.ended(retry.new_key) is TaskState.DONE
-            assert ground.lines(retry.new_key) == ["run-1"]
-            assert ground.lines(key) == []
-            assert ground.counted("abandoned") == 1
+            assert harness.ended(retry.new_key) is TaskState.DONE
+            assert harness.lines(retry.new_key) == ["run-1"]
+            assert harness.lines(key) == []
+            assert harness.counted("abandoned") == 1
 
 
-def test_a_late_mark_of_a_key_that_was_taken_over_is_a_possible_double_effect(ground: Ground, tmp_path: Path) -> None:
-    with ledger_member(ground.client, tmp_path) as member:
+def test_a_late_mark_of_a_key_that_was_taken_over_is_a_possible_double_effect(
+    harness: ClusterHarness, tmp_path: Path
+) -> None:
+    with ledger_member(harness.client, tmp_path) as member:
         # Given
         [key] = member.reserve(1)
         member.claim([(key, 0)])
         late = member.session
-        with reborn(member, ground.client, tmp_path) as again:
-            ground.store(key, "at_least_once", **{CLAIMED: True})
-            assert ground.ended(key) is TaskState.DONE
+        with reborn(member, harness.client, tmp_path) as again:
+            harness.store(key, "at_least_once", **{CLAIMED: True})
+            assert harness.ended(key) is TaskState.DONE
             # When the run from the old session is marked only now
             again.execute([(key, 1)])
             # Then
-            page = ground.client.overtaken()
+            page = harness.client.overtaken()
             assert page.total == 1
-            until(lambda: ground.counted("double_effects") == 1, "it is counted")
+            until(lambda: harness.counted("double_effects") == 1, "it is counted")
             [one] = page.overtaken
             assert (one.key, one.attempt, one.by_attempt, one.outcome) == (key, 1, 2, "done")
             assert one.session > (late or 0)  # the mark came from the node's current session
-            assert one.by_node == ground.client.nodes()[0].peer
+            assert one.by_node == harness.client.nodes()[0].peer
             assert abs(one.at_ms / 1000 - time.time()) < WITHIN_S

@@ -40,7 +40,7 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> N
         time.sleep(0.05)
 
 
-class Ground:
+class ClusterHarness:
     """One node, its broker, a client, and the folder of effects."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
@@ -89,229 +89,233 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    started = Ground(tmp_path_factory.mktemp("settling"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    started = ClusterHarness(tmp_path_factory.mktemp("settling"), kafka)
     yield started
     started.close()
 
 
 @pytest.fixture(autouse=True)
-def nothing_dead_before(ground: Ground) -> None:
-    ground.settle("discard", DeadFilter())
+def nothing_dead_before(harness: ClusterHarness) -> None:
+    harness.settle("discard", DeadFilter())
 
 
-def test_dead_tasks_can_be_filtered_by_handler_error_time_and_key(ground: Ground, tmp_path: Path) -> None:
+def test_dead_tasks_can_be_filtered_by_handler_error_time_and_key(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given
-    keys = ground.kill_tasks(tmp_path / "pump", 3)
-    other = ground.client.submit("fails_otherwise", str(ground.effects))
+    keys = harness.kill_tasks(tmp_path / "pump", 3)
+    other = harness.client.submit("fails_otherwise", str(harness.effects))
     other.wait(WITHIN_S)
     # Then
-    assert {one.key for one in ground.dead()} == {*keys, other.key}
-    assert {one.key for one in ground.dead(DeadFilter(handler="fails"))} == set(keys)
-    assert {one.key for one in ground.dead(DeadFilter(error="NEVER well"))} == {other.key}
-    assert ground.dead(DeadFilter(since_ms=FAR_MS)) == []
-    [one] = ground.dead(DeadFilter(keys=(other.key,)))
+    assert {one.key for one in harness.dead()} == {*keys, other.key}
+    assert {one.key for one in harness.dead(DeadFilter(handler="fails"))} == set(keys)
+    assert {one.key for one in harness.dead(DeadFilter(error="NEVER well"))} == {other.key}
+    assert harness.dead(DeadFilter(since_ms=FAR_MS)) == []
+    [one] = harness.dead(DeadFilter(keys=(other.key,)))
     assert (one.handler, one.settled, one.arguments) == ("fails_otherwise", "", None)
     assert "ValueError" in one.error
-    assert ground.counted("dead_open") == 4
+    assert harness.counted("dead_open") == 4
 
 
-def test_a_repeated_retry_request_retries_a_dead_task_once(ground: Ground, tmp_path: Path) -> None:
+def test_a_repeated_retry_request_retries_a_dead_task_once(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given
     repaired = tmp_path / "pump"
-    [key] = ground.kill_tasks(repaired, 1)
+    [key] = harness.kill_tasks(repaired, 1)
     repaired.touch()
     # When
-    [first] = ground.settle("retry", DeadFilter(keys=(key,)))
-    [again] = ground.settle("retry", DeadFilter(keys=(key,)))
-    ground.client.wait([first.new_key], WITHIN_S)
+    [first] = harness.settle("retry", DeadFilter(keys=(key,)))
+    [again] = harness.settle("retry", DeadFilter(keys=(key,)))
+    harness.client.wait([first.new_key], WITHIN_S)
     # Then
     assert first.error == ""
     assert first.new_key > key
     assert "already resolved: retried" in again.error
-    assert ground.runs(first.new_key) == 1
-    assert ground.dead() == []
-    [shown] = ground.dead(DeadFilter(keys=(key,)))
+    assert harness.runs(first.new_key) == 1
+    assert harness.dead() == []
+    [shown] = harness.dead(DeadFilter(keys=(key,)))
     assert shown.settled == f"retried as {first.new_key} by tester"
-    assert ground.client.status(key).state is TaskState.DEAD
+    assert harness.client.status(key).state is TaskState.DEAD
 
 
-def test_retrying_an_exactly_once_task_checks_for_the_effect_of_the_dead_one(ground: Ground) -> None:
-    handle = ground.client.submit("pays", str(ground.effects))
+def test_retrying_an_exactly_once_task_checks_for_the_effect_of_the_dead_one(harness: ClusterHarness) -> None:
+    handle = harness.client.submit("pays", str(harness.effects))
     handle.wait(WITHIN_S)
-    [retried] = ground.settle("retry", DeadFilter(keys=(handle.key,)))
-    ground.client.wait([retried.new_key], WITHIN_S)
-    assert ground.client.status(retried.new_key).state is TaskState.DONE
-    assert (ground.runs(handle.key), ground.runs(retried.new_key)) == (1, 0)
+    [retried] = harness.settle("retry", DeadFilter(keys=(handle.key,)))
+    harness.client.wait([retried.new_key], WITHIN_S)
+    assert harness.client.status(retried.new_key).state is TaskState.DONE
+    assert (harness.runs(handle.key), harness.runs(retried.new_key)) == (1, 0)
 
 
-def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(ground: Ground, tmp_path: Path) -> None:
+def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given more dead tasks than one call handles
-    keys = ground.kill_tasks(tmp_path / "pump", 450)
+    keys = harness.kill_tasks(tmp_path / "pump", 450)
     # When each that is retried dies before the next call
     retried: list[SettledView] = []
-    for page in ground.client.settle_dead("retry", DeadFilter(handler="fails"), who="tester"):
+    for page in harness.client.settle_dead("retry", DeadFilter(handler="fails"), who="tester"):
         retried += page.tasks
-        ground.client.wait([one.new_key for one in page.tasks], WITHIN_S)
+        harness.client.wait([one.new_key for one in page.tasks], WITHIN_S)
     # Then
     assert sorted(one.key for one in retried) == sorted(keys)
-    assert len(ground.dead()) == 450
+    assert len(harness.dead()) == 450
 
 
-def test_an_interrupted_retry_resumes_with_the_same_key(ground: Ground, tmp_path: Path) -> None:
+def test_an_interrupted_retry_resumes_with_the_same_key(harness: ClusterHarness, tmp_path: Path) -> None:
     """The node died after binding the new key, either before or after it stored the task (`confirmed`)."""
     repaired = tmp_path / "pump"
-    unstored, stored = ground.kill_tasks(repaired, 2)
+    unstored, stored = harness.kill_tasks(repaired, 2)
     repaired.touch()
     # Given
-    with ledger_member(ground.client, tmp_path) as member:
+    with ledger_member(harness.client, tmp_path) as member:
         first, second = member.reserve(2)
         member.bind(f"{DEAD_VALUE}{unstored}", first, FAR_MS)
         member.bind(f"{DEAD_VALUE}{stored}", second, FAR_MS)
         member.confirm(f"{DEAD_VALUE}{stored}", second)
         # When
-        done = ground.settle("retry", DeadFilter(keys=(unstored, stored)))
+        done = harness.settle("retry", DeadFilter(keys=(unstored, stored)))
     # Then
     assert {one.key: one.new_key for one in done} == {unstored: first, stored: second}
-    ground.client.wait([first], WITHIN_S)
-    assert ground.runs(first) == 1
-    assert ground.stored([first, second]) == [1, 0]
-    assert ground.dead() == []
+    harness.client.wait([first], WITHIN_S)
+    assert harness.runs(first) == 1
+    assert harness.stored([first, second]) == [1, 0]
+    assert harness.dead() == []
 
 
-def test_a_dead_retry_names_its_original_task(ground: Ground, tmp_path: Path) -> None:
-    [key] = ground.kill_tasks(tmp_path / "pump", 1)
-    [done] = ground.settle("retry", DeadFilter(handler="fails"))
-    ground.client.wait([done.new_key], WITHIN_S)
-    [one] = ground.dead()
+def test_a_dead_retry_names_its_original_task(harness: ClusterHarness, tmp_path: Path) -> None:
+    [key] = harness.kill_tasks(tmp_path / "pump", 1)
+    [done] = harness.settle("retry", DeadFilter(handler="fails"))
+    harness.client.wait([done.new_key], WITHIN_S)
+    [one] = harness.dead()
     assert (one.key, one.retry_of) == (done.new_key, key)
 
 
-def test_a_bulk_discard_is_paged_and_survives_a_restart(ground: Ground, tmp_path: Path) -> None:
+def test_a_bulk_discard_is_paged_and_survives_a_restart(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given
-    keys = ground.kill_tasks(tmp_path / "pump", 450)
+    keys = harness.kill_tasks(tmp_path / "pump", 450)
     # When
-    pages = list(ground.client.settle_dead("discard", DeadFilter(handler="fails")))
+    pages = list(harness.client.settle_dead("discard", DeadFilter(handler="fails")))
     # Then
     assert len(pages) >= 3
     assert {one.key for page in pages for one in page.tasks} == set(keys)
     assert [page.looked for page in pages] == sorted(page.looked for page in pages)
-    assert ground.dead() == []
+    assert harness.dead() == []
     # When
-    ground.cluster.down()
-    ground.cluster.up()
+    harness.cluster.down()
+    harness.cluster.up()
     # Then
-    assert ground.dead() == []
-    assert ground.counted("dead_open") == 0
+    assert harness.dead() == []
+    assert harness.counted("dead_open") == 0
 
 
-def test_an_invalid_record_is_listed_by_offset_and_can_only_be_discarded(ground: Ground) -> None:
+def test_an_invalid_record_is_listed_by_offset_and_can_only_be_discarded(harness: ClusterHarness) -> None:
     # Given
-    ground.store(tasks_topic(ground.prefix), b"stranger", b"no envelope")
-    until(lambda: bool(ground.dead()), "it is listed")
-    [one] = ground.dead()
+    harness.store(tasks_topic(harness.prefix), b"stranger", b"no envelope")
+    until(lambda: bool(harness.dead()), "it is listed")
+    [one] = harness.dead()
     assert one.key == 0
     # When
-    [retried] = ground.settle("retry", DeadFilter(places=(one.place,)))
+    [retried] = harness.settle("retry", DeadFilter(places=(one.place,)))
     assert "is not a valid task" in retried.error
-    assert [view.place for view in ground.dead()] == [one.place]
-    [discarded] = ground.settle("discard", DeadFilter(places=(one.place,)))
+    assert [view.place for view in harness.dead()] == [one.place]
+    [discarded] = harness.settle("discard", DeadFilter(places=(one.place,)))
     # Then
     assert discarded.error == ""
-    assert ground.dead() == []
+    assert harness.dead() == []
 
 
-def test_a_dead_record_of_a_task_that_later_succeeded_is_not_listed(ground: Ground) -> None:
+def test_a_dead_record_of_a_task_that_later_succeeded_is_not_listed(harness: ClusterHarness) -> None:
     """Its first run's node died between the dead record and the mark; the second run succeeded."""
-    handle = ground.client.submit("works", str(ground.effects))
+    handle = harness.client.submit("works", str(harness.effects))
     handle.wait(WITHIN_S)
     envelope = encode_envelope(Envelope(handler="works", arguments=encode_arguments((), {})))
-    ground.store(dead_topic(ground.prefix), encode_key(handle.key), encode_dead("died", envelope))
-    assert ground.dead() == []
-    assert ground.counted("dead_open") == 0
+    harness.store(dead_topic(harness.prefix), encode_key(handle.key), encode_dead("died", envelope))
+    assert harness.dead() == []
+    assert harness.counted("dead_open") == 0
 
 
-def test_keys_in_doubt_are_shown_and_an_operator_decides(ground: Ground, tmp_path: Path) -> None:
-    ground.client.pause("handler:works")  # so that the stored task never runs
-    with ledger_member(ground.client, tmp_path) as member:
+def test_keys_in_doubt_are_shown_and_an_operator_decides(harness: ClusterHarness, tmp_path: Path) -> None:
+    harness.client.pause("handler:works")  # so that the stored task never runs
+    with ledger_member(harness.client, tmp_path) as member:
         # Given
         done, undone, fine = member.reserve(3)
         member.claim([(done, 0), (undone, 0), (fine, 0)])
         member.doubt([done], "the mail server does not answer")
         member.doubt([undone], "the bank does not answer")
         envelope = Envelope(handler="works", arguments=encode_arguments(("x",), {}), submitted_ms=17)
-        ground.store(tasks_topic(ground.prefix), encode_key(done), task_record(envelope))
+        harness.store(tasks_topic(harness.prefix), encode_key(done), task_record(envelope))
         # Then
-        [page] = ground.client.doubts()
+        [page] = harness.client.doubts()
         assert [(one.key, one.why, one.attempt) for one in page.doubts] == [
             (done, "the mail server does not answer", 1),
             (undone, "the bank does not answer", 1),
         ]
         assert {one.session for one in page.doubts} == {member.session}
         assert page.doubts[0].session_open
-        [page] = ground.client.doubts([done, fine], with_tasks=True)
+        [page] = harness.client.doubts([done, fine], with_tasks=True)
         [shown] = page.doubts
         assert (shown.key, shown.handler, shown.submitted_ms) == (done, "works", 17)
         assert shown.arguments == envelope.arguments
-        assert ground.counted("in_doubt") == 2
+        assert harness.counted("in_doubt") == 2
         # When
-        first = ground.client.resolve_doubts([done, fine], "executed", who="tester")
-        second = ground.client.resolve_doubts([undone], "retry", who="tester")
+        first = harness.client.resolve_doubts([done, fine], "executed", who="tester")
+        second = harness.client.resolve_doubts([undone], "retry", who="tester")
         # Then
         assert [one.error for one in (first[0], *second)] == ["", ""]
         assert f"key {fine} is not in doubt" in first[1].error
-        assert ground.client.status(done).state is TaskState.DONE
-        [page] = ground.client.doubts()
+        assert harness.client.status(done).state is TaskState.DONE
+        [page] = harness.client.doubts()
         assert (page.doubts, page.total) == ((), 0)
         # And repeating a decision, as after a lost reply, is not an error
-        assert ground.client.resolve_doubts([done], "executed")[0].error == ""
-        assert ground.client.resolve_doubts([undone], "retry")[0].error == ""
-        assert "the task has finished as done" in ground.client.resolve_doubts([done], "retry")[0].error
-        counters = [ground.counted(f"doubt_resolved_{word}") for word in ("executed", "retry")]
+        assert harness.client.resolve_doubts([done], "executed")[0].error == ""
+        assert harness.client.resolve_doubts([undone], "retry")[0].error == ""
+        assert "the task has finished as done" in harness.client.resolve_doubts([done], "retry")[0].error
+        counters = [harness.counted(f"doubt_resolved_{word}") for word in ("executed", "retry")]
         assert counters == [1, 1]
-    ground.client.resume("handler:works")
+    harness.client.resume("handler:works")
 
 
-def test_submits_with_one_unique_value_create_one_task(ground: Ground, tmp_path: Path) -> None:
+def test_submits_with_one_unique_value_create_one_task(harness: ClusterHarness, tmp_path: Path) -> None:
     # When
-    first = ground.client.submit("works", str(ground.effects), unique="order:42")
-    second = ground.client.submit("works", str(ground.effects), unique="order:42")
-    other = ground.client.submit("works", str(ground.effects), unique="order:43")
+    first = harness.client.submit("works", str(harness.effects), unique="order:42")
+    second = harness.client.submit("works", str(harness.effects), unique="order:42")
+    other = harness.client.submit("works", str(harness.effects), unique="order:43")
 
     async def third() -> int:
-        async with AsyncClient(ground.api) as client:
-            return (await client.submit("works", str(ground.effects), unique="order:42")).key
+        async with AsyncClient(harness.api) as client:
+            return (await client.submit("works", str(harness.effects), unique="order:42")).key
 
     # Then
     assert first.key == second.key == asyncio.run(third()) != other.key
     assert first.result(WITHIN_S) == first.key
-    assert ground.client.submit("works", str(ground.effects), unique="order:42").key == first.key
-    assert ground.runs(first.key) == 1
-    assert ground.stored([first.key]) == [1]
+    assert harness.client.submit("works", str(harness.effects), unique="order:42").key == first.key
+    assert harness.runs(first.key) == 1
+    assert harness.stored([first.key]) == [1]
     # And the value is free once its task has finished and the binding has expired
-    [answer] = ground.client.submit_tasks([new_task("works", [str(ground.effects)], unique="short", unique_for_s=0.2)])
-    ground.client.wait([answer.key], WITHIN_S)
+    [answer] = harness.client.submit_tasks(
+        [new_task("works", [str(harness.effects)], unique="short", unique_for_s=0.2)]
+    )
+    harness.client.wait([answer.key], WITHIN_S)
     time.sleep(0.25)  # let the binding expire
-    assert ground.client.submit("works", str(ground.effects), unique="short").key != answer.key
+    assert harness.client.submit("works", str(harness.effects), unique="short").key != answer.key
 
 
-def test_the_next_submit_stores_a_unique_task_whose_first_submitter_died(ground: Ground, tmp_path: Path) -> None:
-    with ledger_member(ground.client, tmp_path) as member:
+def test_the_next_submit_stores_a_unique_task_whose_first_submitter_died(
+    harness: ClusterHarness, tmp_path: Path
+) -> None:
+    with ledger_member(harness.client, tmp_path) as member:
         # Given
         [first] = member.reserve(1)
         member.bind(f"{UNIQUE_VALUE}order:7", first, FAR_MS)
-        before = ground.counted("unique_stored_again")
+        before = harness.counted("unique_stored_again")
         # When
-        handle = ground.client.submit("works", str(ground.effects), unique="order:7")
+        handle = harness.client.submit("works", str(harness.effects), unique="order:7")
         # Then
         assert handle.key == first
         handle.wait(WITHIN_S)
         assert member.bind(f"{UNIQUE_VALUE}order:7", first, FAR_MS).confirmed
-    assert ground.runs(first) == 1
-    assert ground.counted("unique_stored_again") == before + 1
+    assert harness.runs(first) == 1
+    assert harness.counted("unique_stored_again") == before + 1
 
 
-def test_a_unique_value_that_is_too_long_is_refused(ground: Ground) -> None:
-    [answer] = ground.client.submit_tasks([new_task("works", ["x"], unique="v" * 1001)])
+def test_a_unique_value_that_is_too_long_is_refused(harness: ClusterHarness) -> None:
+    [answer] = harness.client.submit_tasks([new_task("works", ["x"], unique="v" * 1001)])
     assert answer.code == "invalid"
     assert "1000" in (answer.error or "")

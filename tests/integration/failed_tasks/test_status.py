@@ -23,7 +23,7 @@ HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0
 
 
-class Ground:
+class ClusterHarness:
     """Two nodes, with one client for both and one client for each."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
@@ -48,63 +48,63 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("status"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("status"), kafka)
     yield made
     made.close()
 
 
-def test_a_task_whose_attempt_failed_is_retrying(ground: Ground, tmp_path: Path) -> None:
-    key = ground.client.submit("later", str(tmp_path)).key
-    told = ground.all_say(key, lambda one: one.state is TaskState.RETRYING)
+def test_a_task_whose_attempt_failed_is_retrying(harness: ClusterHarness, tmp_path: Path) -> None:
+    key = harness.client.submit("later", str(tmp_path)).key
+    told = harness.all_say(key, lambda one: one.state is TaskState.RETRYING)
     assert (told.attempt, told.session, told.node) == (1, 0, None)
 
 
-def test_the_status_of_a_claimed_task_names_its_node_and_session(ground: Ground, tmp_path: Path) -> None:
-    key = ground.client.submit("holds", str(tmp_path)).key
-    told = ground.all_say(key, lambda one: one.state is TaskState.RUNNING and one.attempt == 1)
-    sessions = {view.name: view.session for view in ground.client.nodes()}
+def test_the_status_of_a_claimed_task_names_its_node_and_session(harness: ClusterHarness, tmp_path: Path) -> None:
+    key = harness.client.submit("holds", str(tmp_path)).key
+    told = harness.all_say(key, lambda one: one.state is TaskState.RUNNING and one.attempt == 1)
+    sessions = {view.name: view.session for view in harness.client.nodes()}
     assert told.node is not None
     assert told.session == sessions[told.node]
     (tmp_path / "well").touch()
-    ground.client.wait([key], WITHIN_S)
-    assert ground.client.status(key) == TaskStatus(key=key, state=TaskState.DONE)
+    harness.client.wait([key], WITHIN_S)
+    assert harness.client.status(key) == TaskStatus(key=key, state=TaskState.DONE)
 
 
-def test_the_status_of_a_task_in_doubt_has_its_reason_and_session(ground: Ground, tmp_path: Path) -> None:
-    with ledger_member(ground.client, tmp_path) as member:
+def test_the_status_of_a_task_in_doubt_has_its_reason_and_session(harness: ClusterHarness, tmp_path: Path) -> None:
+    with ledger_member(harness.client, tmp_path) as member:
         # Given
         doubted, held = member.reserve(2)
         member.claim([(doubted, 0), (held, 0)])
         member.doubt([doubted], "the bank is away")
         session = member.session
         # Then
-        told = ground.all_say(doubted, lambda one: one.state is TaskState.IN_DOUBT)
+        told = harness.all_say(doubted, lambda one: one.state is TaskState.IN_DOUBT)
         assert (told.error, told.attempt, told.session) == ("the bank is away", 1, session)
-        (why,) = ground.client.explain(doubted).whys
+        (why,) = harness.client.explain(doubted).whys
         assert (why.code, "(the bank is away)" in why.sentence) == ("in-doubt", True)
-        told = ground.all_say(held, lambda one: one.state is TaskState.RUNNING)
+        told = harness.all_say(held, lambda one: one.state is TaskState.RUNNING)
         assert (told.attempt, told.session) == (1, session)
         assert told.node, "the address of a session that no node of ours has"
     # And after that session has closed, while no node has taken over the claim
-    told = ground.all_say(held, lambda one: one.state is TaskState.WAITING)
+    told = harness.all_say(held, lambda one: one.state is TaskState.WAITING)
     assert (told.attempt, told.session) == (1, session)
-    assert [why.code for why in ground.client.explain(held).whys] == ["taken-over-soon"]
+    assert [why.code for why in harness.client.explain(held).whys] == ["taken-over-soon"]
 
 
-def test_doctor_reports_no_problems_for_a_healthy_cluster(ground: Ground) -> None:
-    apis = ",".join(node["api"] for node in ground.nodes)
+def test_doctor_reports_no_problems_for_a_healthy_cluster(harness: ClusterHarness) -> None:
+    apis = ",".join(node["api"] for node in harness.nodes)
     ended = CliRunner().invoke(app, ["doctor", "--api", apis, "--json"])
     told = json.loads(ended.stdout)
     assert (ended.exit_code, [one for one in told["findings"] if one["is_wrong"]]) == (0, [])
-    assert {one["node"] for one in told["machines"]} == {node["name"] for node in ground.nodes}
+    assert {one["node"] for one in told["machines"]} == {node["name"] for node in harness.nodes}
 
 
-def test_top_shows_every_node_in_each_refresh(ground: Ground) -> None:
-    apis = ",".join(node["api"] for node in ground.nodes)
+def test_top_shows_every_node_in_each_refresh(harness: ClusterHarness) -> None:
+    apis = ",".join(node["api"] for node in harness.nodes)
     options = ["--every", "0.2", "--count", "2"]
     looks = CliRunner().invoke(app, ["top", "--api", apis, "--json", *options]).stdout.splitlines()
-    names = {node["name"] for node in ground.nodes}
+    names = {node["name"] for node in harness.nodes}
     assert [{node["name"] for node in json.loads(look)["nodes"]} for look in looks] == [names, names]
     shown = CliRunner().invoke(app, ["top", "--api", apis, *options])
     assert (shown.exit_code, "2 of 2 nodes are ready" in shown.stdout) == (0, True)

@@ -31,7 +31,7 @@ HANDLERS = ("tests.integration.guarantees.cancelled_handlers",)
 WITHIN_S = 30.0
 
 
-class Ground:
+class ClusterHarness:
     """Three nodes, so that one may die."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
@@ -46,8 +46,8 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("cancel"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("cancel"), kafka)
     yield made
     made.close()
 
@@ -60,9 +60,9 @@ def until(find: Callable[[], Any]) -> Any:
     return found
 
 
-def pause_everywhere(ground: Ground, subject: str) -> None:
-    ground.client.pause(subject)
-    for address in ground.addresses.values():  # `pause` waits only for the node that it asked
+def pause_everywhere(harness: ClusterHarness, subject: str) -> None:
+    harness.client.pause(subject)
+    for address in harness.addresses.values():  # `pause` waits only for the node that it asked
         with Client(address, timeout_s=WITHIN_S) as client:
             until(lambda: subject in {change.subject for change in client.limits().paused})
 
@@ -72,9 +72,9 @@ def notes(folder: Path) -> list[str]:
     return file.read_text().split() if file.exists() else []
 
 
-def test_a_cancelled_waiting_task_never_starts(ground: Ground, tmp_path: Path) -> None:
-    client = ground.client
-    pause_everywhere(ground, "handler:later")
+def test_a_cancelled_waiting_task_never_starts(harness: ClusterHarness, tmp_path: Path) -> None:
+    client = harness.client
+    pause_everywhere(harness, "handler:later")
     handle = client.submit("later", str(tmp_path))
     answer = handle.cancel()
     assert (answer.state, answer.node, answer.attempt) == (CancelState.CANCELLED, None, 0)
@@ -93,26 +93,26 @@ def test_a_cancelled_waiting_task_never_starts(ground: Ground, tmp_path: Path) -
     assert retried.status().state is TaskState.CANCELLED
 
 
-def test_a_delayed_task_is_cancelled_long_before_it_is_due(ground: Ground, tmp_path: Path) -> None:
+def test_a_delayed_task_is_cancelled_long_before_it_is_due(harness: ClusterHarness, tmp_path: Path) -> None:
     """`far` is stored in a delay tier, while `near` is already in a node's memory."""
-    pause_everywhere(ground, "handler:runs")  # on a busy machine, `near` could otherwise start before it is cancelled
-    far = ground.client.submit("runs", str(tmp_path), delay_s=3600.0)
-    near = ground.client.submit("runs", str(tmp_path), delay_s=1.0)
-    assert all(ground.client.cancel([far.key, near.key]))
+    pause_everywhere(harness, "handler:runs")  # on a busy machine, `near` could otherwise start before it is cancelled
+    far = harness.client.submit("runs", str(tmp_path), delay_s=3600.0)
+    near = harness.client.submit("runs", str(tmp_path), delay_s=1.0)
+    assert all(harness.client.cancel([far.key, near.key]))
     assert far.status().state is TaskState.CANCELLED
-    ground.client.resume("handler:runs")
-    last = ground.client.submit("doubled", 1, delay_s=1.5)
+    harness.client.resume("handler:runs")
+    last = harness.client.submit("doubled", 1, delay_s=1.5)
     assert last.result(WITHIN_S) == 2
     assert notes(tmp_path) == []
 
 
-def test_cancel_interrupts_a_running_task_and_names_its_node(ground: Ground, tmp_path: Path) -> None:
+def test_cancel_interrupts_a_running_task_and_names_its_node(harness: ClusterHarness, tmp_path: Path) -> None:
     def cancel_a_run(folder: Path) -> CancelState:
         folder.mkdir()
-        handle = ground.client.submit("runs", str(folder))
+        handle = harness.client.submit("runs", str(folder))
         until(lambda: notes(folder))
         answer = handle.cancel()
-        assert answer.node in ground.addresses
+        assert answer.node in harness.addresses
         if answer.state is CancelState.RUNNING:  # the node waits only briefly for the task to stop
             handle.wait(WITHIN_S)
         assert notes(folder) == ["began", "interrupted"]
@@ -121,12 +121,14 @@ def test_cancel_interrupts_a_running_task_and_names_its_node(ground: Ground, tmp
     assert CancelState.CANCELLED in (cancel_a_run(tmp_path / str(number)) for number in range(10))
 
 
-def test_a_task_that_ignores_cancellation_keeps_running_until_it_is_killed(ground: Ground, tmp_path: Path) -> None:
-    handle = ground.client.submit("stubborn", str(tmp_path))
+def test_a_task_that_ignores_cancellation_keeps_running_until_it_is_killed(
+    harness: ClusterHarness, tmp_path: Path
+) -> None:
+    handle = harness.client.submit("stubborn", str(tmp_path))
     until(lambda: notes(tmp_path))
     answer = handle.cancel()
     assert answer.state is CancelState.RUNNING
-    assert answer.node in ground.addresses
+    assert answer.node in harness.addresses
     until(lambda: handle.status().state is TaskState.RUNNING)  # nodes exchange their running tasks once per second
     handle.cancel(kill=True)
     handle.wait(WITHIN_S)
@@ -135,9 +137,9 @@ def test_a_task_that_ignores_cancellation_keeps_running_until_it_is_killed(groun
 
 @pytest.mark.parametrize("was_paid", [True, False])
 def test_the_check_decides_the_outcome_of_a_cancelled_exactly_once_task(
-    ground: Ground, tmp_path: Path, was_paid: bool
+    harness: ClusterHarness, tmp_path: Path, was_paid: bool
 ) -> None:
-    handle = ground.client.submit("pays", str(tmp_path), was_paid)
+    handle = harness.client.submit("pays", str(tmp_path), was_paid)
     until(lambda: notes(tmp_path))
     assert handle.cancel().state in (CancelState.RUNNING, CancelState.TOO_LATE, CancelState.CANCELLED)
     handle.wait(WITHIN_S)
@@ -145,16 +147,16 @@ def test_the_check_decides_the_outcome_of_a_cancelled_exactly_once_task(
     assert notes(tmp_path) == ["began"]
 
 
-def test_cancel_reports_finished_and_unknown_tasks(ground: Ground) -> None:
-    handle = ground.client.submit("doubled", 4)
+def test_cancel_reports_finished_and_unknown_tasks(harness: ClusterHarness) -> None:
+    handle = harness.client.submit("doubled", 4)
     assert handle.result(WITHIN_S) == 8
-    late, unknown = ground.client.cancel([handle.key, 2**62])
+    late, unknown = harness.client.cancel([handle.key, 2**62])
     assert (late.state, unknown.state) == (CancelState.TOO_LATE, CancelState.UNKNOWN)
     assert handle.result(WITHIN_S) == 8
 
 
-def test_a_group_reports_progress_and_yields_results(ground: Ground) -> None:
-    group = ground.client.submit_many("doubled", [(number,) for number in (*range(600), -1, -2)])
+def test_a_group_reports_progress_and_yields_results(harness: ClusterHarness) -> None:
+    group = harness.client.submit_many("doubled", [(number,) for number in (*range(600), -1, -2)])
     results = group.results(WITHIN_S)
     assert sorted(next(results).value for _ in range(600)) == list(range(0, 1200, 2))
 
@@ -170,30 +172,30 @@ def test_a_group_reports_progress_and_yields_results(ground: Ground) -> None:
     assert group[3].result() == 6
 
 
-def test_an_async_group_yields_results_and_an_async_handle_cancels(ground: Ground) -> None:
+def test_an_async_group_yields_results_and_an_async_handle_cancels(harness: ClusterHarness) -> None:
     async def session() -> tuple[TaskCounts, set[int], int]:
-        async with AsyncClient(",".join(ground.addresses.values()), timeout_s=WITHIN_S) as client:
+        async with AsyncClient(",".join(harness.addresses.values()), timeout_s=WITHIN_S) as client:
             group = await client.submit_many("doubled", [(1,), (2,)])
             values = {one.value async for one in group.results(WITHIN_S)}
             late = await client.submit("doubled", -1)
             # During its first attempt, the answer could be RUNNING.
-            await asyncio.to_thread(until, lambda: ground.client.status(late.key).state is TaskState.RETRYING)
+            await asyncio.to_thread(until, lambda: harness.client.status(late.key).state is TaskState.RETRYING)
             cancelled = await late.cancel()
             return await group.wait(WITHIN_S), values, bool(cancelled)
 
     assert asyncio.run(session()) == (TaskCounts(done=2), {2, 4}, True)
 
 
-def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(ground: Ground, tmp_path: Path) -> None:
+def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(harness: ClusterHarness, tmp_path: Path) -> None:
     """The task runs without a claim, so only the end of its node's session proves that it has stopped."""
-    handle = ground.client.submit("stubborn", str(tmp_path))
+    handle = harness.client.submit("stubborn", str(tmp_path))
     until(lambda: notes(tmp_path))
     node = until(lambda: handle.status().node)
-    pause_everywhere(ground, "handler:stubborn")  # otherwise the next owner could start it before it is cancelled
-    ground.cluster.kill(node)
-    others = ",".join(address for name, address in ground.addresses.items() if name != node)
+    pause_everywhere(harness, "handler:stubborn")  # otherwise the next owner could start it before it is cancelled
+    harness.cluster.kill(node)
+    others = ",".join(address for name, address in harness.addresses.items() if name != node)
     with Client(others, timeout_s=WITHIN_S) as client:
         assert client.cancel([handle.key])[0].state is CancelState.CANCELLED
         client.resume("handler:stubborn")
-    ground.cluster.start_node(node)
+    harness.cluster.start_node(node)
     assert notes(tmp_path) == ["began"]

@@ -23,7 +23,7 @@ HANDLERS = ("tests.integration.guarantees.guarded_handlers",)
 WITHIN_S = 60.0
 
 
-class Ground:
+class ClusterHarness:
     """A cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int = 1, workers: int = 1) -> None:
@@ -51,8 +51,8 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("guarantees"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("guarantees"), kafka)
     yield made
     made.close()
 
@@ -64,74 +64,74 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-def test_a_successful_exactly_once_task_runs_once_without_a_check(ground: Ground) -> None:
-    key = ground.submit("once", "")
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key) == ["run-1", "effect"]
-    assert ground.client.result(key, WITHIN_S) == "attempt 1"
+def test_a_successful_exactly_once_task_runs_once_without_a_check(harness: ClusterHarness) -> None:
+    key = harness.submit("once", "")
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key) == ["run-1", "effect"]
+    assert harness.client.result(key, WITHIN_S) == "attempt 1"
 
 
-def test_check_when_always_runs_the_check_before_the_first_attempt(ground: Ground) -> None:
-    key = ground.submit("always_asked", "")
-    (ground.folder / str(key)).touch()
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key)[-2:] == ["check-False", "run-1"]
+def test_check_when_always_runs_the_check_before_the_first_attempt(harness: ClusterHarness) -> None:
+    key = harness.submit("always_asked", "")
+    (harness.folder / str(key)).touch()
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key)[-2:] == ["check-False", "run-1"]
 
 
 @pytest.mark.parametrize("how", ["raises-after", "dies-after"])
-def test_a_task_that_failed_after_its_effect_is_checked_and_not_rerun(ground: Ground, how: str) -> None:
-    key = ground.submit("once", how)
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key) == ["run-1", "effect", "check-True"]
+def test_a_task_that_failed_after_its_effect_is_checked_and_not_rerun(harness: ClusterHarness, how: str) -> None:
+    key = harness.submit("once", how)
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key) == ["run-1", "effect", "check-True"]
 
 
-def test_a_task_that_failed_before_its_effect_is_checked_and_rerun(ground: Ground) -> None:
-    key = ground.submit("once", "raises-before")
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key) == ["run-1", "check-False", "run-2", "effect"]
+def test_a_task_that_failed_before_its_effect_is_checked_and_rerun(harness: ClusterHarness) -> None:
+    key = harness.submit("once", "raises-before")
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key) == ["run-1", "check-False", "run-2", "effect"]
 
 
 @pytest.mark.parametrize("how", ["raises", "dies"])
-def test_an_at_most_once_task_ignores_its_retry_policy(ground: Ground, how: str) -> None:
-    key = ground.submit("at_most_once", how)
-    assert ground.ended(key) is TaskState.DEAD
-    assert ground.lines(key) == ["run-1"]
+def test_an_at_most_once_task_ignores_its_retry_policy(harness: ClusterHarness, how: str) -> None:
+    key = harness.submit("at_most_once", how)
+    assert harness.ended(key) is TaskState.DEAD
+    assert harness.lines(key) == ["run-1"]
 
 
-def test_a_submit_can_request_a_stronger_guarantee(ground: Ground) -> None:
-    key = ground.submit("at_least_once", "raises-after", guarantee="exactly-once")
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key) == ["run-1", "effect", "check-True"]
-    plain = ground.submit("at_least_once", "raises-after")
-    assert ground.ended(plain) is TaskState.DONE
-    assert ground.lines(plain) == ["run-1", "effect", "run-2", "effect"]
+def test_a_submit_can_request_a_stronger_guarantee(harness: ClusterHarness) -> None:
+    key = harness.submit("at_least_once", "raises-after", guarantee="exactly-once")
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key) == ["run-1", "effect", "check-True"]
+    plain = harness.submit("at_least_once", "raises-after")
+    assert harness.ended(plain) is TaskState.DONE
+    assert harness.lines(plain) == ["run-1", "effect", "run-2", "effect"]
 
 
-def runner(ground: Ground, key: int) -> psutil.Process | None:
+def runner(harness: ClusterHarness, key: int) -> psutil.Process | None:
     """Return the worker process in which the task hangs, if any."""
-    pids = [line.removeprefix("pid-") for line in ground.lines(key) if line.startswith("pid-")]
+    pids = [line.removeprefix("pid-") for line in harness.lines(key) if line.startswith("pid-")]
     return psutil.Process(int(pids[0])) if pids else None
 
 
 def test_after_a_node_is_killed_exactly_once_tasks_are_checked_and_at_most_once_tasks_do_not_rerun(
     tmp_path: Path, kafka: str
 ) -> None:
-    ground = Ground(tmp_path, kafka, nodes=3, workers=3)
+    harness = ClusterHarness(tmp_path, kafka, nodes=3, workers=3)
     try:
         # Given: tasks that hang after their effect, and leave a worker free on the nodes that survive
-        once = [ground.submit("once", "hangs-after") for _ in range(2)]
-        most = [ground.submit("at_most_once", "hangs") for _ in range(2)]
-        until(lambda: any(map(partial(runner, ground), once)), "one hangs")
-        found = [process for process in map(partial(runner, ground), once) if process is not None]
+        once = [harness.submit("once", "hangs-after") for _ in range(2)]
+        most = [harness.submit("at_most_once", "hangs") for _ in range(2)]
+        until(lambda: any(map(partial(runner, harness), once)), "one hangs")
+        found = [process for process in map(partial(runner, harness), once) if process is not None]
         parents = {parent.pid for parent in found[0].parents()}
-        (victim,) = [node["pid"] for node in ground.nodes if node["pid"] in parents]
+        (victim,) = [node["pid"] for node in harness.nodes if node["pid"] in parents]
         # When
         os.kill(victim, signal.SIGKILL)
         # Then another node completes the task without running it again
-        key = next(key for key in once if f"pid-{found[0].pid}" in ground.lines(key))
-        assert ground.ended(key) is TaskState.DONE
-        assert [line for line in ground.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]
+        key = next(key for key in once if f"pid-{found[0].pid}" in harness.lines(key))
+        assert harness.ended(key) is TaskState.DONE
+        assert [line for line in harness.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]
         for each in most:
-            assert ground.lines(each).count("run-1") <= 1
+            assert harness.lines(each).count("run-1") <= 1
     finally:
-        ground.close()
+        harness.close()

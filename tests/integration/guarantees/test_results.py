@@ -37,7 +37,7 @@ def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> N
         time.sleep(0.05)
 
 
-class Ground:
+class ClusterHarness:
     """A cluster, and a client for all its nodes."""
 
     def __init__(self, folder: Path, kafka: str, nodes: int, result_ttl_s: float) -> None:
@@ -74,8 +74,8 @@ class Ground:
 
 
 @contextmanager
-def started(folder: Path, kafka: str, nodes: int = 1, result_ttl_s: float = FAR_S) -> Iterator[Ground]:
-    made = Ground(folder, kafka, nodes, result_ttl_s)
+def started(folder: Path, kafka: str, nodes: int = 1, result_ttl_s: float = FAR_S) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(folder, kafka, nodes, result_ttl_s)
     try:
         yield made
     finally:
@@ -85,64 +85,64 @@ def started(folder: Path, kafka: str, nodes: int = 1, result_ttl_s: float = FAR_
 def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_all_nodes(
     tmp_path: Path, kafka: str
 ) -> None:
-    with started(tmp_path, kafka, nodes=3) as ground:
+    with started(tmp_path, kafka, nodes=3) as harness:
         # Given
-        handles = ground.client.submit_many("doubled", [(number,) for number in range(50)])
+        handles = harness.client.submit_many("doubled", [(number,) for number in range(50)])
         keys = [handle.key for handle in handles]
-        only = ground.client.submit("doubled", 21, unique="order:1").key
-        ground.client.wait([*keys, only], WITHIN_S)
+        only = harness.client.submit("doubled", 21, unique="order:1").key
+        harness.client.wait([*keys, only], WITHIN_S)
         # When
-        dead = ground.kill_leader()
+        dead = harness.kill_leader()
         # Then
-        living = [api for api in ground.apis if api != dead]
+        living = [api for api in harness.apis if api != dead]
         for api in living:
-            assert [ground.result(key, api) for key in keys] == [2 * number for number in range(50)]
-        assert ground.client.submit("doubled", 22, unique="order:1").key == only
+            assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
+        assert harness.client.submit("doubled", 22, unique="order:1").key == only
         # When all nodes restart
-        ground.cluster.down()
-        ground.cluster.up()
+        harness.cluster.down()
+        harness.cluster.up()
         # Then
-        for api in ground.apis:
-            assert [ground.result(key, api) for key in keys] == [2 * number for number in range(50)]
-        again = ground.client.submit("doubled", 23, unique="order:1")
+        for api in harness.apis:
+            assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
+        again = harness.client.submit("doubled", 23, unique="order:1")
         assert (again.key, again.result(WITHIN_S)) == (only, 42)
-        assert ground.client.submit("nothing").result(WITHIN_S) is None
+        assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
 def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka) as ground:
+    with started(tmp_path, kafka) as harness:
         size = 800_000
-        keys = [handle.key for handle in ground.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
-        ground.client.wait(keys, WITHIN_S)
+        keys = [handle.key for handle in harness.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
+        harness.client.wait(keys, WITHIN_S)
         for place in (0, 1, 89):
-            assert ground.result(keys[place]) == "abc"[place % 3] * size
+            assert harness.result(keys[place]) == "abc"[place % 3] * size
 
 
 @pytest.mark.slow
 def test_an_expired_result_raises_result_gone_instead_of_returning_none(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka, result_ttl_s=5.0) as ground:
+    with started(tmp_path, kafka, result_ttl_s=5.0) as harness:
         # Given
-        some, none = ground.client.submit("doubled", 4), ground.client.submit("nothing")
+        some, none = harness.client.submit("doubled", 4), harness.client.submit("nothing")
         assert some.result(WITHIN_S) == 8
-        results = ground.stored()
+        results = harness.stored()
         # When
-        until(lambda: ground.is_gone(some.key), "the result has expired")
+        until(lambda: harness.is_gone(some.key), "the result has expired")
         # Then
         assert none.result(WITHIN_S) is None, "it is known that there never was one"
         # When a node has published the expiry watermark, Kafka has deleted the result, and the node restarts
-        until(lambda: ground.stored() != results, "the floor is told")
+        until(lambda: harness.stored() != results, "the floor is told")
         delete_below(kafka, results)
-        ground.cluster.down()
-        ground.cluster.up()
+        harness.cluster.down()
+        harness.cluster.up()
         # Then
-        assert ground.is_gone(some.key)
-        assert ground.client.submit("nothing").result(WITHIN_S) is None
+        assert harness.is_gone(some.key)
+        assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
 def test_result_retention_is_the_ttl_plus_slack(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka, result_ttl_s=FAR_S) as ground:
-        ground.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
-        asked = ConfigResource(ResourceType.TOPIC, results_topic(ground.prefix))
+    with started(tmp_path, kafka, result_ttl_s=FAR_S) as harness:
+        harness.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
+        asked = ConfigResource(ResourceType.TOPIC, results_topic(harness.prefix))
         admin = AdminClient({"bootstrap.servers": kafka})
         [found] = admin.describe_configs([asked]).values()
         assert int(found.result(10)["retention.ms"].value) == int((FAR_S + slack_s(FAR_S)) * 1000)

@@ -28,7 +28,7 @@ def until(is_so: Callable[[], bool], what: str) -> None:
         time.sleep(0.05)
 
 
-class Ground:
+class ClusterHarness:
     """Nodes, their broker, a client, and the folder of runs."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int = 1) -> None:
@@ -59,26 +59,26 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
-    made = Ground(tmp_path_factory.mktemp("retries"), kafka)
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path_factory.mktemp("retries"), kafka)
     yield made
     made.client.close()
     made.cluster.down()
 
 
-def test_a_handler_that_fails_twice_succeeds_at_its_third_attempt(ground: Ground) -> None:
-    key = ground.submit("fails_twice")
-    assert ground.ended(key) == [TaskState.DONE]
-    assert ground.attempts(key) == [1, 2, 3]
-    assert ground.client.result(key, WITHIN_S) == 3
+def test_a_handler_that_fails_twice_succeeds_at_its_third_attempt(harness: ClusterHarness) -> None:
+    key = harness.submit("fails_twice")
+    assert harness.ended(key) == [TaskState.DONE]
+    assert harness.attempts(key) == [1, 2, 3]
+    assert harness.client.result(key, WITHIN_S) == 3
 
 
-def test_the_dead_record_lists_every_attempt(ground: Ground) -> None:
-    key = ground.submit("fails")
-    assert ground.ended(key) == [TaskState.DEAD]
-    runs = ground.runs(key)
+def test_the_dead_record_lists_every_attempt(harness: ClusterHarness) -> None:
+    key = harness.submit("fails")
+    assert harness.ended(key) == [TaskState.DEAD]
+    runs = harness.runs(key)
     assert [attempt for _, attempt in runs] == [1, 2, 3, 4]
-    dead = ground.dead(key)
+    dead = harness.dead(key)
     assert "4 attempts failed; last error: ConnectionError: no, not at attempt 4" in dead.error
     assert [(one.attempt, one.error) for one in dead.attempts] == [
         (attempt, f"ConnectionError: no, not at attempt {attempt}") for attempt in (1, 2, 3, 4)
@@ -90,11 +90,11 @@ def test_the_dead_record_lists_every_attempt(ground: Ground) -> None:
 
 
 @pytest.mark.parametrize("after_s", [2.0, 16.0], ids=["in memory", "through a delay tier"])
-def test_retry_later_runs_on_time(ground: Ground, after_s: float) -> None:
+def test_retry_later_runs_on_time(harness: ClusterHarness, after_s: float) -> None:
     def lateness_s() -> float:
-        key = ground.submit("comes_back_later", after_s)
-        assert ground.ended(key) == [TaskState.DONE]
-        (first_s, one), (second_s, two) = ground.runs(key)
+        key = harness.submit("comes_back_later", after_s)
+        assert harness.ended(key) == [TaskState.DONE]
+        (first_s, one), (second_s, two) = harness.runs(key)
         assert (one, two) == (1, 2)
         assert second_s - first_s >= after_s
         return second_s - first_s - after_s
@@ -103,55 +103,57 @@ def test_retry_later_runs_on_time(ground: Ground, after_s: float) -> None:
 
 
 @pytest.mark.parametrize("handler", ["is_hopeless", "fails_once_for_all"])
-def test_a_non_retryable_error_or_disabled_retries_dead_letter_immediately(ground: Ground, handler: str) -> None:
-    key = ground.submit(handler)
-    assert ground.ended(key) == [TaskState.DEAD]
-    assert ground.attempts(key) == [1]
+def test_a_non_retryable_error_or_disabled_retries_dead_letter_immediately(
+    harness: ClusterHarness, handler: str
+) -> None:
+    key = harness.submit(handler)
+    assert harness.ended(key) == [TaskState.DEAD]
+    assert harness.attempts(key) == [1]
 
 
-def test_a_task_that_kills_its_worker_thrice_is_dead(ground: Ground) -> None:
-    key = ground.submit("kills_its_worker")
-    assert ground.ended(key) == [TaskState.DEAD]
-    assert ground.attempts(key) == [1, 2, 3]
-    assert "3 attempts failed with executor.errors.TaskDied" in ground.dead(key).error
+def test_a_task_that_kills_its_worker_thrice_is_dead(harness: ClusterHarness) -> None:
+    key = harness.submit("kills_its_worker")
+    assert harness.ended(key) == [TaskState.DEAD]
+    assert harness.attempts(key) == [1, 2, 3]
+    assert "3 attempts failed with executor.errors.TaskDied" in harness.dead(key).error
 
 
-def test_a_timeout_uses_an_attempt(ground: Ground) -> None:
-    key = ground.submit("is_too_slow")
-    assert ground.ended(key) == [TaskState.DEAD]
-    assert ground.attempts(key) == [1, 2]
+def test_a_timeout_uses_an_attempt(harness: ClusterHarness) -> None:
+    key = harness.submit("is_too_slow")
+    assert harness.ended(key) == [TaskState.DEAD]
+    assert harness.attempts(key) == [1, 2]
 
 
-def test_retries_wait_in_kafka_while_the_node_is_killed(ground: Ground) -> None:
+def test_retries_wait_in_kafka_while_the_node_is_killed(harness: ClusterHarness) -> None:
     # Given: tasks that have failed once and wait for their next attempt
-    keys = [ground.submit("comes_back_later", 8.0) for _ in range(20)]
-    until(lambda: ground.client.group(keys).progress().retrying == len(keys), "the ledger has every failure")
-    assert all(ground.attempts(key) == [1] for key in keys)
+    keys = [harness.submit("comes_back_later", 8.0) for _ in range(20)]
+    until(lambda: harness.client.group(keys).progress().retrying == len(keys), "the ledger has every failure")
+    assert all(harness.attempts(key) == [1] for key in keys)
     # When
-    ground.cluster.kill("node1")
-    ground.cluster.start_node("node1")
+    harness.cluster.kill("node1")
+    harness.cluster.start_node("node1")
     # Then
-    assert ground.ended(*keys) == [TaskState.DONE] * 20
+    assert harness.ended(*keys) == [TaskState.DONE] * 20
     for key in keys:
-        runs = ground.runs(key)
+        runs = harness.runs(key)
         assert runs[-1][1] == 2
         assert runs[-1][0] - runs[0][0] >= 8.0
 
 
 def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path, kafka: str) -> None:
     # Given: three nodes, and tasks that wait on a tier for their next attempt
-    ground = Ground(tmp_path, kafka, nodes=3)
+    harness = ClusterHarness(tmp_path, kafka, nodes=3)
     try:
-        handles = ground.client.submit_many("comes_back_later", [(str(ground.folder), 20.0)] * 600)
+        handles = harness.client.submit_many("comes_back_later", [(str(harness.folder), 20.0)] * 600)
         keys = [handle.key for handle in handles]
         until(lambda: handles.progress().retrying == len(keys), "all have failed once")
         # When
-        ground.cluster.kill("node3")
+        harness.cluster.kill("node3")
         # Then
-        ground.client.wait(keys, 2 * WITHIN_S)
+        harness.client.wait(keys, 2 * WITHIN_S)
         late_s = []
         for key in keys:
-            runs = ground.runs(key)
+            runs = harness.runs(key)
             first_s, again_s = runs[0][0], next(at for at, attempt in runs if attempt == 2)
             assert again_s - first_s >= 20.0
             late_s.append(again_s - first_s - 20.0)
@@ -159,5 +161,5 @@ def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path
         assert sum(late < 2.0 for late in late_s) > len(keys) / 4, sorted(late_s)
         assert max(late_s) < 30.0
     finally:
-        ground.client.close()
-        ground.cluster.down()
+        harness.client.close()
+        harness.cluster.down()

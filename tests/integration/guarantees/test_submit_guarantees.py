@@ -23,7 +23,7 @@ WITHIN_S = 60.0
 EXACTLY, MOST, LEAST = "exactly-once", "at-most-once", "at-least-once"
 
 
-class Ground:
+class ClusterHarness:
     """One node, its broker and a client."""
 
     def __init__(self, folder: Path, kafka: str, guarantee: str) -> None:
@@ -41,8 +41,8 @@ class Ground:
 
 
 @contextmanager
-def ground(folder: Path, kafka: str, guarantee: str) -> Iterator[Ground]:
-    made = Ground(folder, kafka, guarantee)
+def started_harness(folder: Path, kafka: str, guarantee: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(folder, kafka, guarantee)
     try:
         made.up()
         yield made
@@ -51,7 +51,7 @@ def ground(folder: Path, kafka: str, guarantee: str) -> Iterator[Ground]:
 
 
 def test_a_submit_stores_only_a_guarantee_that_it_may_strengthen(tmp_path: Path, kafka: str) -> None:
-    with ground(tmp_path, kafka, LEAST) as made, made.client as client:
+    with started_harness(tmp_path, kafka, LEAST) as made, made.client as client:
         # When
         wanted = {
             client.submit("pay", 1, guarantee=EXACTLY).key: EXACTLY,
@@ -69,7 +69,7 @@ def test_a_submit_stores_only_a_guarantee_that_it_may_strengthen(tmp_path: Path,
 
 
 def test_the_cluster_default_applies_to_handlers_without_a_guarantee(tmp_path: Path, kafka: str) -> None:
-    with ground(tmp_path, kafka, MOST) as made, made.client as client:
+    with started_harness(tmp_path, kafka, MOST) as made, made.client as client:
         # When
         wanted = {
             client.submit("tidy", 1).key: None,
@@ -84,7 +84,7 @@ def test_the_cluster_default_applies_to_handlers_without_a_guarantee(tmp_path: P
 
 
 def test_a_node_with_an_exactly_once_default_refuses_a_handler_without_a_check(tmp_path: Path, kafka: str) -> None:
-    made = Ground(tmp_path, kafka, EXACTLY)
+    made = ClusterHarness(tmp_path, kafka, EXACTLY)
     try:
         with pytest.raises(LocalClusterError, match="needs a check"):
             made.up()

@@ -26,7 +26,7 @@ def learnt(lane: Lane, samples: int = 100) -> Label:
     )
 
 
-class Desk:
+class LabelHarness:
     """One node's ledger, executor and labels."""
 
     def __init__(self, folder: Path, *, peers: list[str]) -> None:
@@ -60,8 +60,8 @@ class Desk:
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Iterator[Desk]:
-    made = Desk(tmp_path, peers=[])
+def harness(tmp_path: Path) -> Iterator[LabelHarness]:
+    made = LabelHarness(tmp_path, peers=[])
     try:
         made.start()
         made.keys.wait_ready()
@@ -71,41 +71,41 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
     assert made.failures == []
 
 
-def test_a_label_in_the_ledger_sets_the_lane_for_routing_and_execution(desk: Desk) -> None:
+def test_a_label_in_the_ledger_sets_the_lane_for_routing_and_execution(harness: LabelHarness) -> None:
     # Given
-    assert desk.labels.lane_for("naps", "") is Lane.CPU_SHORT
+    assert harness.labels.lane_for("naps", "") is Lane.CPU_SHORT
     # When the ledger has a label from an earlier run of this node
-    desk.keys.command(learn(desk.address, [learnt(Lane.CPU_LONG)]))
+    harness.keys.command(learn(harness.address, [learnt(Lane.CPU_LONG)]))
     # Then
-    until(lambda: desk.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
-    assert desk.labels.lane_for("naps", "another kind") is Lane.CPU_SHORT
-    desk.offer(1, 30.0)
-    running = desk.executor.statistics().lanes
-    until(lambda: desk.executor.statistics().lanes[Lane.CPU_LONG].running == 1, f"it runs as long: {running}")
+    until(lambda: harness.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
+    assert harness.labels.lane_for("naps", "another kind") is Lane.CPU_SHORT
+    harness.offer(1, 30.0)
+    running = harness.executor.statistics().lanes
+    until(lambda: harness.executor.statistics().lanes[Lane.CPU_LONG].running == 1, f"it runs as long: {running}")
 
 
-def test_a_learned_label_is_published_and_logged(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_learned_label_is_published_and_logged(harness: LabelHarness, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "quorate.cluster.node.code.labels")
     # When three runs have exceeded the cutoff for short tasks
     for seq in range(3):
-        desk.offer(seq, 0.3)
-        assert desk.outcomes.get(timeout=WITHIN_S).status is Status.DONE
+        harness.offer(seq, 0.3)
+        assert harness.outcomes.get(timeout=WITHIN_S).status is Status.DONE
     # Then the label is in the ledger, and is used for routing
-    mine = LabelKey("naps", "", desk.address)
-    until(lambda: mine in desk.labels.table.rows, "the ledger has the label", WITHIN_S)
-    label = desk.labels.table.rows[mine]
+    mine = LabelKey("naps", "", harness.address)
+    until(lambda: mine in harness.labels.table.rows, "the ledger has the label", WITHIN_S)
+    label = harness.labels.table.rows[mine]
     assert label.lane is Lane.CPU_LONG
-    until(lambda: desk.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
+    until(lambda: harness.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
     assert "routing_label handler=naps kind= lane=cpu-long before=None" in caplog.text
 
 
-def test_labels_of_former_members_are_dropped(desk: Desk) -> None:
+def test_labels_of_former_members_are_dropped(harness: LabelHarness) -> None:
     # Given a label of this node, outvoted by one of a node that has left the group.
-    desk.keys.command(learn(desk.address, [learnt(Lane.CPU_LONG)]))
-    desk.keys.command(learn("192.0.2.9:7400", [learnt(Lane.IO_LONG, samples=100_000)]))
+    harness.keys.command(learn(harness.address, [learnt(Lane.CPU_LONG)]))
+    harness.keys.command(learn("192.0.2.9:7400", [learnt(Lane.IO_LONG, samples=100_000)]))
     # Then the leader deletes the former member's label
-    until(lambda: desk.nodes() == {desk.address}, "only members vote", WITHIN_S)
-    until(lambda: desk.labels.lane_for("naps", "") is Lane.CPU_LONG, "the member's label routes", WITHIN_S)
+    until(lambda: harness.nodes() == {harness.address}, "only members vote", WITHIN_S)
+    until(lambda: harness.labels.lane_for("naps", "") is Lane.CPU_LONG, "the member's label routes", WITHIN_S)
 
 
 def test_without_a_quorum_no_label_is_published_and_routing_is_unchanged(
@@ -113,17 +113,17 @@ def test_without_a_quorum_no_label_is_published_and_routing_is_unchanged(
 ) -> None:
     caplog.set_level(logging.DEBUG, "quorate.cluster.node.code.labels")
     # Given a node whose peers never answer.
-    desk = Desk(tmp_path, peers=free_addresses(2))
+    harness = LabelHarness(tmp_path, peers=free_addresses(2))
     try:
-        desk.start()
+        harness.start()
         # When it learns a label
         for seq in range(3):
-            desk.offer(seq, 0.3)
-            desk.outcomes.get(timeout=WITHIN_S)
+            harness.offer(seq, 0.3)
+            harness.outcomes.get(timeout=WITHIN_S)
         # Then the label stays local, and the node keeps running
         until(lambda: "labels_not_told" in caplog.text, "it could not tell", WITHIN_S)
-        assert desk.nodes() == set()
-        assert desk.labels.lane_for("naps", "") is Lane.CPU_SHORT
+        assert harness.nodes() == set()
+        assert harness.labels.lane_for("naps", "") is Lane.CPU_SHORT
     finally:
-        desk.close()
-    assert desk.failures == []
+        harness.close()
+    assert harness.failures == []

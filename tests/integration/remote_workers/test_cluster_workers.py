@@ -30,7 +30,7 @@ TOKEN = "a token that only this test knows"
 WITHIN_S = 60.0
 
 
-class Ground:
+class ClusterHarness:
     """A node that lacks the handlers under test, and the remote workers that provide them."""
 
     def __init__(self, folder: Path, kafka: str, address: str) -> None:
@@ -91,53 +91,53 @@ class Ground:
 
 
 @pytest.fixture(scope="module")
-def ground(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Ground]:
+def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
     (address,) = free_addresses(1)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("QUORATE_WORKERS_LISTEN", address)
         patch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
-        ground = Ground(tmp_path_factory.mktemp("workers"), kafka, address)
-    ground.start_worker()
-    await_that(lambda: "once" in ground.client.nodes()[0].handlers, "no worker came")
-    yield ground
-    ground.close()
+        harness = ClusterHarness(tmp_path_factory.mktemp("workers"), kafka, address)
+    harness.start_worker()
+    await_that(lambda: "once" in harness.client.nodes()[0].handlers, "no worker came")
+    yield harness
+    harness.close()
 
 
-def test_a_task_runs_in_a_remote_worker_and_its_result_comes_back(ground: Ground) -> None:
-    key = ground.submit("once", "")
-    assert ground.ended(key) is TaskState.DONE
-    assert ground.lines(key) == ["run-1", "effect"]
-    assert ground.client.result(key, WITHIN_S) == "attempt 1"
+def test_a_task_runs_in_a_remote_worker_and_its_result_comes_back(harness: ClusterHarness) -> None:
+    key = harness.submit("once", "")
+    assert harness.ended(key) is TaskState.DONE
+    assert harness.lines(key) == ["run-1", "effect"]
+    assert harness.client.result(key, WITHIN_S) == "attempt 1"
 
 
-def test_checks_run_in_the_remote_worker(ground: Ground) -> None:
-    lost = ground.submit("once", "dies-after")
-    failed = ground.submit("once", "raises-before")
-    assert ground.ended(lost) is TaskState.DONE
-    assert ground.lines(lost) == ["run-1", "effect", "check-True"]
-    assert ground.ended(failed) is TaskState.DONE
-    assert ground.lines(failed) == ["run-1", "check-False", "run-2", "effect"]
+def test_checks_run_in_the_remote_worker(harness: ClusterHarness) -> None:
+    lost = harness.submit("once", "dies-after")
+    failed = harness.submit("once", "raises-before")
+    assert harness.ended(lost) is TaskState.DONE
+    assert harness.lines(lost) == ["run-1", "effect", "check-True"]
+    assert harness.ended(failed) is TaskState.DONE
+    assert harness.lines(failed) == ["run-1", "check-False", "run-2", "effect"]
 
 
-def test_an_at_most_once_task_never_runs_again(ground: Ground) -> None:
-    key = ground.submit("at_most_once", "dies")
-    assert ground.ended(key) is TaskState.DEAD
-    assert ground.lines(key) == ["run-1"]
+def test_an_at_most_once_task_never_runs_again(harness: ClusterHarness) -> None:
+    key = harness.submit("at_most_once", "dies")
+    assert harness.ended(key) is TaskState.DEAD
+    assert harness.lines(key) == ["run-1"]
 
 
-def test_a_worker_with_a_wrong_token_exits_with_the_reason(ground: Ground) -> None:
+def test_a_worker_with_a_wrong_token_exits_with_the_reason(harness: ClusterHarness) -> None:
     wrong = "some other token of some length"
-    assert ground.start_worker(token=wrong).wait(WITHIN_S) == 2
-    said = ground.log.read_text()
+    assert harness.start_worker(token=wrong).wait(WITHIN_S) == 2
+    said = harness.log.read_text()
     assert "the worker's token is missing or wrong" in said
     assert wrong not in said
     assert TOKEN not in said
 
 
-def test_a_task_that_reaches_its_worker_too_late_has_expired(ground: Ground) -> None:
-    handle = ground.client.submit("once", str(ground.folder), "", expires_s=0.001)
-    assert ground.ended(handle.key) is TaskState.EXPIRED
-    assert ground.lines(handle.key) == []
+def test_a_task_that_reaches_its_worker_too_late_has_expired(harness: ClusterHarness) -> None:
+    handle = harness.client.submit("once", str(harness.folder), "", expires_s=0.001)
+    assert harness.ended(handle.key) is TaskState.EXPIRED
+    assert harness.lines(handle.key) == []
 
 
 def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
@@ -146,33 +146,33 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
     (address,) = free_addresses(1)
     monkeypatch.setenv("QUORATE_WORKERS_LISTEN", address)
     monkeypatch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
-    with closing(Ground(tmp_path, kafka, address)) as ground:
+    with closing(ClusterHarness(tmp_path, kafka, address)) as harness:
         # Given that the only worker has left
-        worker = ground.start_worker()
+        worker = harness.start_worker()
         await_that((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
         worker.terminate()
         worker.wait(WITHIN_S)
         # When tasks are submitted before and after a restart
-        keys = [ground.submit("once", "")]
-        ground.cluster.restart_node("node1", timeout_s=WITHIN_S)
-        keys.append(ground.submit("once", ""))
+        keys = [harness.submit("once", "")]
+        harness.cluster.restart_node("node1", timeout_s=WITHIN_S)
+        keys.append(harness.submit("once", ""))
         with pytest.raises(Refused):
-            ground.submit("never_declared", "")
+            harness.submit("never_declared", "")
         # Then an autoscaler sees work, and a new worker runs each task once
-        await_that(ground.work_left_s, "no work is reported")
-        ground.start_worker()
-        assert [ground.ended(key) for key in keys] == [TaskState.DONE] * 2
-        assert [ground.lines(key) for key in keys] == [["run-1", "effect"]] * 2
-        await_that(lambda: ground.work_left_s() == 0, "the workers could not scale back to zero")
+        await_that(harness.work_left_s, "no work is reported")
+        harness.start_worker()
+        assert [harness.ended(key) for key in keys] == [TaskState.DONE] * 2
+        assert [harness.lines(key) for key in keys] == [["run-1", "effect"]] * 2
+        await_that(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back
-def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(ground: Ground) -> None:
-    key = ground.submit("once", "hangs-after")
-    await_that(lambda: any(line.startswith("pid") for line in ground.lines(key)), "it did not begin")
+def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(harness: ClusterHarness) -> None:
+    key = harness.submit("once", "hangs-after")
+    await_that(lambda: any(line.startswith("pid") for line in harness.lines(key)), "it did not begin")
     # When the worker is killed
-    ground.workers[0].kill()
-    ground.start_worker()
+    harness.workers[0].kill()
+    harness.start_worker()
     # Then
-    assert ground.ended(key) is TaskState.DONE
-    assert [line for line in ground.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]
+    assert harness.ended(key) is TaskState.DONE
+    assert [line for line in harness.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]

@@ -14,7 +14,7 @@ import pytest
 
 from quorate.executor import HandlerLoadError, Outcome, Status, decide, decode_value, fault_of, of_services
 from quorate.executor.handlers.http_service import load_services
-from tests.integration.standalone_executor.executor_desk import Desk
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -67,23 +67,25 @@ def service() -> Iterator[Service]:
 
 
 @pytest.fixture(scope="module")
-def desk(service: Service) -> Iterator[Desk]:
+def harness(service: Service) -> Iterator[ExecutorHarness]:
     url = f"http://127.0.0.1:{service.server_port}/charges?dry=1"
     nobody = "http://127.0.0.1:1/"
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("QUORATE_HTTP_AUTHORIZATION_CHARGE", "Bearer abc")
-        desk = Desk((), sources=[of_services([f"charge={url}", f"away={nobody}"])])
-    yield desk
-    desk.executor.stop(0.0)
+        harness = ExecutorHarness((), sources=[of_services([f"charge={url}", f"away={nobody}"])])
+    yield harness
+    harness.executor.stop(0.0)
 
 
-def is_retried(desk: Desk, outcome: Outcome) -> bool:
-    policy = desk.executor.handlers["charge"].retry
+def is_retried(harness: ExecutorHarness, outcome: Outcome) -> bool:
+    policy = harness.executor.handlers["charge"].retry
     return type(decide(policy, fault_of(outcome), {}, lambda: 0.5)).__name__ == "Again"
 
 
-def test_a_task_is_posted_with_its_key_and_the_response_is_its_result(desk: Desk, service: Service) -> None:
-    outcome = desk.outcome(desk.offer("charge", attempt=2, order=42, amount=Decimal("1.50")))
+def test_a_task_is_posted_with_its_key_and_the_response_is_its_result(
+    harness: ExecutorHarness, service: Service
+) -> None:
+    outcome = harness.outcome(harness.offer("charge", attempt=2, order=42, amount=Decimal("1.50")))
     assert outcome.status is Status.DONE, outcome
     assert decode_value(outcome.result or b"") == {"order": 42, "amount": "1.50"}
     path, headers, body = service.requests[-1]
@@ -95,17 +97,17 @@ def test_a_task_is_posted_with_its_key_and_the_response_is_its_result(desk: Desk
     assert headers["Authorization"] == "Bearer abc"
 
 
-def test_positional_arguments_form_the_body(desk: Desk, service: Service) -> None:
-    assert desk.value("charge", {"a": [1, None]}) == {"a": [1, None]}
+def test_positional_arguments_form_the_body(harness: ExecutorHarness, service: Service) -> None:
+    assert harness.value("charge", {"a": [1, None]}) == {"a": [1, None]}
     moment = datetime(2026, 1, 2, tzinfo=UTC)
-    assert desk.value("charge", 1, moment) == [1, "2026-01-02T00:00:00+00:00"]
-    assert desk.value("charge") == {}
+    assert harness.value("charge", 1, moment) == [1, "2026-01-02T00:00:00+00:00"]
+    assert harness.value("charge") == {}
 
 
-def test_connections_are_reused(desk: Desk, service: Service) -> None:
+def test_connections_are_reused(harness: ExecutorHarness, service: Service) -> None:
     before = service.connections
-    for seq in desk.offer_many("charge", [(n,) for n in range(200)]):
-        assert desk.outcome(seq).status is Status.DONE
+    for seq in harness.offer_many("charge", [(n,) for n in range(200)]):
+        assert harness.outcome(seq).status is Status.DONE
     assert service.connections - before < 100
 
 
@@ -113,43 +115,47 @@ def test_connections_are_reused(desk: Desk, service: Service) -> None:
     ("status", "headers", "after_s"),
     [(429, {"Retry-After": "7"}, 7.0), (503, {"Retry-After": "0"}, 0.0), (409, {"Retry-After": "2"}, 2.0)],
 )
-def test_retry_after_sets_the_retry_delay(desk: Desk, status: int, headers: dict[str, str], after_s: float) -> None:
-    outcome = desk.run("charge", answer=[status, headers, "busy"])
+def test_retry_after_sets_the_retry_delay(
+    harness: ExecutorHarness, status: int, headers: dict[str, str], after_s: float
+) -> None:
+    outcome = harness.run("charge", answer=[status, headers, "busy"])
     assert outcome.status is Status.FAILED
     assert outcome.fault is not None
     assert outcome.fault.after_s == after_s
-    assert is_retried(desk, outcome)
+    assert is_retried(harness, outcome)
 
 
 @pytest.mark.parametrize(
     ("status", "again"),
     [(500, True), (503, True), (408, True), (429, True), (400, False), (404, False), (422, False), (302, False)],
 )
-def test_transient_statuses_are_retried_and_permanent_ones_are_not(desk: Desk, status: int, again: bool) -> None:
-    outcome = desk.run("charge", answer=[status, {}, "no such card"])
+def test_transient_statuses_are_retried_and_permanent_ones_are_not(
+    harness: ExecutorHarness, status: int, again: bool
+) -> None:
+    outcome = harness.run("charge", answer=[status, {}, "no such card"])
     assert outcome.status is Status.FAILED
-    assert is_retried(desk, outcome) is again
+    assert is_retried(harness, outcome) is again
     assert outcome.error is not None
     assert str(status) in outcome.error
 
 
-def test_an_unreachable_service_is_retried(desk: Desk) -> None:
-    outcome = desk.run("away")
+def test_an_unreachable_service_is_retried(harness: ExecutorHarness) -> None:
+    outcome = harness.run("away")
     assert outcome.status is Status.FAILED
     assert "did not answer" in (outcome.error or "")
-    assert is_retried(desk, outcome)
+    assert is_retried(harness, outcome)
 
 
 @pytest.mark.parametrize("value", [b"bytes", float("nan")])
-def test_arguments_that_are_not_json_fail_permanently(desk: Desk, value: object) -> None:
-    outcome = desk.run("charge", value)
+def test_arguments_that_are_not_json_fail_permanently(harness: ExecutorHarness, value: object) -> None:
+    outcome = harness.run("charge", value)
     assert "JSON" in (outcome.error or "")
-    assert not is_retried(desk, outcome)
+    assert not is_retried(harness, outcome)
 
 
-def test_an_empty_response_has_no_result(desk: Desk) -> None:
-    assert desk.run("charge", answer=[204, {}, ""]).result is None
-    assert desk.value("charge", answer=[201, {"Content-Type": "text/plain"}, "made"]) == "made"
+def test_an_empty_response_has_no_result(harness: ExecutorHarness) -> None:
+    assert harness.run("charge", answer=[204, {}, ""]).result is None
+    assert harness.value("charge", answer=[201, {"Content-Type": "text/plain"}, "made"]) == "made"
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.contracts.runners.harness import ExecutorHarness
 
 from bench.harness.compilers import CompilerMissing, compiled_c
 from quorate.executor import Status, of_jars
 from quorate.executor.languages.java import API_JAR
-from tests.contracts.runners.desk import Desk
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -65,42 +65,42 @@ def test_the_shipped_jar_matches_a_fresh_maven_build(built: Path) -> None:
 def test_a_java_handler_uses_lucene_from_beside_its_jar(built: Path) -> None:
     if importlib.util.find_spec("jpype") is None:
         pytest.skip("no JPype1: pip install '.[java]'")
-    desk = Desk(of_jars([str(built / "rank/target/rank.jar")]))
+    harness = ExecutorHarness(of_jars([str(built / "rank/target/rank.jar")]))
     try:
         texts = ["a cat", "my parcel is late", "parcels that are late, late, late", "late in the evening"]
-        ranked = desk.value("rank", "late parcels", texts)
+        ranked = harness.value("rank", "late parcels", texts)
         assert ranked[0] == 2
         assert set(ranked) == {1, 2, 3}
-        assert desk.value("rank", words="dog", texts=texts) == []
+        assert harness.value("rank", words="dog", texts=texts) == []
     finally:
-        desk.executor.stop(0.0)
+        harness.executor.stop(0.0)
 
 
 @pytest.fixture(scope="module")
-def packing() -> Iterator[Desk]:
+def packing() -> Iterator[ExecutorHarness]:
     try:
         source = compiled_c(ROOT / "examples" / "c" / "pack.c", "-lz")
     except CompilerMissing as missing:
         pytest.skip(str(missing))
-    desk = Desk(source)
-    yield desk
-    desk.executor.stop(0.0)
+    harness = ExecutorHarness(source)
+    yield harness
+    harness.executor.stop(0.0)
 
 
 def test_a_library_built_for_abi_1_still_runs(tmp_path: Path) -> None:
     """Version 1 of the header had a shorter context, without the trace."""
     (tmp_path / "old.c").write_text(OLD_LIBRARY)
     try:
-        desk = Desk(compiled_c(tmp_path / "old.c"))
+        harness = ExecutorHarness(compiled_c(tmp_path / "old.c"))
     except CompilerMissing as missing:
         pytest.skip(str(missing))
     try:
-        assert desk.value("greet") == "hello"
+        assert harness.value("greet") == "hello"
     finally:
-        desk.executor.stop(0.0)
+        harness.executor.stop(0.0)
 
 
-def test_a_c_handler_uses_zlib(packing: Desk) -> None:
+def test_a_c_handler_uses_zlib(packing: ExecutorHarness) -> None:
     data = b"what repeats, repeats, repeats " * 1_000
     for packed in (packing.value("pack", data), packing.value("pack", data=data, level=9)):
         assert zlib.decompress(packed) == data

@@ -13,7 +13,7 @@ from quorate.executor import ExecutorError, Lane, Status
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.rpc import Access
 from tests.integration.remote_workers.raw_worker import RawWorker
-from tests.integration.standalone_executor.executor_desk import Desk, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -22,19 +22,19 @@ TOKEN = "0123456789abcdef0123456789abcdef"
 
 
 @pytest.fixture(scope="module")
-def desk() -> Iterator[Desk]:
-    desk = Desk(())
-    yield desk
-    desk.executor.stop(0.0)
+def harness() -> Iterator[ExecutorHarness]:
+    harness = ExecutorHarness(())
+    yield harness
+    harness.executor.stop(0.0)
 
 
 @pytest.fixture(scope="module")
-def port(desk: Desk) -> int:
-    return desk.executor.listen("127.0.0.1:0", return_s=RETURN_S)
+def port(harness: ExecutorHarness) -> int:
+    return harness.executor.listen("127.0.0.1:0", return_s=RETURN_S)
 
 
 @pytest.fixture
-def name(desk: Desk, request: pytest.FixtureRequest) -> str:
+def name(harness: ExecutorHarness, request: pytest.FixtureRequest) -> str:
     """Return a handler name that is unique to the test, because all tests share the executor."""
     return str(request.node.name)
 
@@ -43,65 +43,65 @@ def terms(name: str, **options: object) -> tuple[pb.HandlerTerms, ...]:
     return (pb.HandlerTerms(name=name, **options),)  # type: ignore[arg-type]
 
 
-def test_a_worker_can_report_only_its_own_tasks(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_can_report_only_its_own_tasks(harness: ExecutorHarness, port: int, name: str) -> None:
     honest = RawWorker(port, handlers=terms(name))
     honest.heard("welcome")
-    seq = desk.offer(name)
+    seq = harness.offer(name)
     number = honest.task().number
     # Given another worker that reports the first worker's task
     liar = RawWorker(port, handlers=terms(f"{name} too"))
     liar.heard("welcome")
     liar.end(number, number + 1, 1 << 63)
-    other = desk.offer(f"{name} too")
+    other = harness.offer(f"{name} too")
     liar.end(liar.task().number)
-    assert desk.outcome(other).status is Status.DONE
+    assert harness.outcome(other).status is Status.DONE
     # Then that report is ignored
-    assert seq not in desk.outcomes
+    assert seq not in harness.outcomes
     honest.end(number, number, status=pb.TaskEnd.FAILED, error="E: first")
     honest.end(number)
-    outcome = desk.outcome(seq)
+    outcome = harness.outcome(seq)
     assert (outcome.status, outcome.error) == (Status.FAILED, "E: first")
     honest.hang_up()
     liar.hang_up()
 
 
-def test_a_worker_resumes_its_session_after_reconnecting(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_resumes_its_session_after_reconnecting(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name), slots=2)
     worker.heard("welcome")
-    first = desk.offer(name)
+    first = harness.offer(name)
     number = worker.task().number
     worker.hang_up()
     again = RawWorker(port, handlers=terms(name), slots=2, session=worker.session, numbers=(number,))
     again.heard("welcome")
     assert again.is_resumed
     again.end(number)
-    assert desk.outcome(first).status is Status.DONE
+    assert harness.outcome(first).status is Status.DONE
     # And it goes on getting tasks
-    second = desk.offer(name)
+    second = harness.offer(name)
     again.end(again.task().number)
-    assert desk.outcome(second).status is Status.DONE
+    assert harness.outcome(second).status is Status.DONE
     again.hang_up()
 
 
-def test_an_undelivered_task_is_resent(desk: Desk, port: int, name: str) -> None:
+def test_an_undelivered_task_is_resent(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
-    seq = desk.offer(name)
+    seq = harness.offer(name)
     worker.task()
     worker.hang_up()
     again = RawWorker(port, handlers=terms(name), session=worker.session)  # it reports no running tasks
     again.end(again.task().number)
-    assert desk.outcome(seq).status is Status.DONE
+    assert harness.outcome(seq).status is Status.DONE
     again.hang_up()
 
 
-def test_a_lost_worker_costs_its_tasks_an_attempt(desk: Desk, port: int, name: str) -> None:
+def test_a_lost_worker_costs_its_tasks_an_attempt(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
-    seq = desk.offer(name)
+    seq = harness.offer(name)
     worker.task()
     worker.hang_up()
-    outcome = desk.outcome(seq)
+    outcome = harness.outcome(seq)
     assert outcome.status is Status.DIED
     assert "did not reconnect" in (outcome.error or "")
     # A late reconnect gets a new session
@@ -111,23 +111,23 @@ def test_a_lost_worker_costs_its_tasks_an_attempt(desk: Desk, port: int, name: s
     late.hang_up()
 
 
-def test_another_worker_takes_over_queued_tasks(desk: Desk, port: int, name: str) -> None:
+def test_another_worker_takes_over_queued_tasks(harness: ExecutorHarness, port: int, name: str) -> None:
     lost = RawWorker(port, handlers=terms(name))
     lost.heard("welcome")
-    seqs = desk.offer_many(name, [()] * 20)
+    seqs = harness.offer_many(name, [()] * 20)
     lost.task()
     lost.hang_up()
     other = RawWorker(port, handlers=terms(name))
     for at in range(19):
         other.end(other.task(at).number)
-    assert [desk.outcome(seq).status for seq in seqs] == [Status.DIED, *[Status.DONE] * 19]
+    assert [harness.outcome(seq).status for seq in seqs] == [Status.DIED, *[Status.DONE] * 19]
     other.hang_up()
 
 
-def test_a_worker_stays_within_its_slots(desk: Desk, port: int, name: str) -> None:
+def test_a_worker_stays_within_its_slots(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name, lane="io-long"), slots=2)
     worker.heard("welcome")
-    seqs = desk.offer_many(name, [()] * 5)
+    seqs = harness.offer_many(name, [()] * 5)
     for at in range(5):
         number = worker.task(at).number
         if at >= 1:  # two run, so one ends before the next comes
@@ -135,82 +135,82 @@ def test_a_worker_stays_within_its_slots(desk: Desk, port: int, name: str) -> No
             worker.end(worker.tasks[at - 1].number)
         assert number
     worker.end(worker.tasks[4].number)
-    assert {desk.outcome(seq).status for seq in seqs} == {Status.DONE}
+    assert {harness.outcome(seq).status for seq in seqs} == {Status.DONE}
     worker.hang_up()
 
 
-def test_a_cancellation_is_forwarded_to_the_worker(desk: Desk, port: int, name: str) -> None:
+def test_a_cancellation_is_forwarded_to_the_worker(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
-    seq = desk.offer(name)
+    seq = harness.offer(name)
     number = worker.task().number
-    assert desk.executor.cancel(seq)
+    assert harness.executor.cancel(seq)
     worker.heard("cancel")
     worker.end(number, status=pb.TaskEnd.CANCELLED)
-    assert desk.outcome(seq).status is Status.CANCELLED
+    assert harness.outcome(seq).status is Status.CANCELLED
     worker.hang_up()
 
 
-def test_expiry_is_sent_to_the_worker_which_may_ignore_it(desk: Desk, port: int, name: str) -> None:
+def test_expiry_is_sent_to_the_worker_which_may_ignore_it(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     late_ms = int(time.time() * 1000) - 60_000
-    seqs = [desk.offer(name, expires_ms=late_ms) for _ in range(2)]
+    seqs = [harness.offer(name, expires_ms=late_ms) for _ in range(2)]
     assert worker.task(0).expires_in_s <= -60.0 + 1.0
     worker.end(worker.task(0).number)
     worker.end(worker.task(1).number, status=pb.TaskEnd.EXPIRED, error="a minute ago")
-    assert [desk.outcome(seq).status for seq in seqs] == [Status.DONE, Status.EXPIRED]
-    assert desk.outcome(seqs[1]).error == "a minute ago"
+    assert [harness.outcome(seq).status for seq in seqs] == [Status.DONE, Status.EXPIRED]
+    assert harness.outcome(seqs[1]).error == "a minute ago"
     worker.hang_up()
 
 
-def test_a_leaving_worker_gets_no_new_tasks(desk: Desk, port: int, name: str) -> None:
+def test_a_leaving_worker_gets_no_new_tasks(harness: ExecutorHarness, port: int, name: str) -> None:
     worker = RawWorker(port, handlers=terms(name), slots=4)
     stays = RawWorker(port, handlers=terms(name), slots=4)
     for each in (worker, stays):
         each.heard("welcome")
     worker.say(leaving=pb.Leaving())
     worker.heard("drain")
-    seqs = desk.offer_many(name, [()] * 4)
+    seqs = harness.offer_many(name, [()] * 4)
     for at in range(4):
         stays.end(stays.task(at).number)
-    assert {desk.outcome(seq).status for seq in seqs} == {Status.DONE}
+    assert {harness.outcome(seq).status for seq in seqs} == {Status.DONE}
     assert worker.tasks == []
     worker.hang_up()
     stays.hang_up()
 
 
-def test_new_workers_take_over_when_the_old_ones_have_left(desk: Desk, port: int, name: str) -> None:
+def test_new_workers_take_over_when_the_old_ones_have_left(harness: ExecutorHarness, port: int, name: str) -> None:
     old = RawWorker(port, handlers=terms(name))
     old.heard("welcome")
     new = RawWorker(port, handlers=terms(name, version="2"))
     new.heard("welcome")
-    first = desk.offer(name)
+    first = harness.offer(name)
     number = old.task().number
     # When: the old one leaves, and finishes what it has
     old.say(leaving=pb.Leaving())
     old.heard("drain")
-    second = desk.offer(name)
+    second = harness.offer(name)
     old.end(number)
     old.close()
     # Then
     new.end(new.task().number)
-    assert [desk.outcome(seq).status for seq in (first, second)] == [Status.DONE, Status.DONE]
+    assert [harness.outcome(seq).status for seq in (first, second)] == [Status.DONE, Status.DONE]
     new.hang_up()
 
 
-def test_tasks_wait_for_a_worker_that_is_being_replaced(desk: Desk, port: int, name: str) -> None:
+def test_tasks_wait_for_a_worker_that_is_being_replaced(harness: ExecutorHarness, port: int, name: str) -> None:
     first = RawWorker(port, handlers=terms(name))
     first.heard("welcome")
     first.say(leaving=pb.Leaving())
     first.heard("drain")
     first.close()
-    await_that(lambda: all(runner.pid for runner in desk.executor.statistics().runners), "the worker did not leave")
-    seq = desk.offer(name)
-    assert desk.executor.room(Lane.IO_SHORT) > 0
+    await_that(lambda: all(runner.pid for runner in harness.executor.statistics().runners), "the worker did not leave")
+    seq = harness.offer(name)
+    assert harness.executor.room(Lane.IO_SHORT) > 0
     second = RawWorker(port, handlers=terms(name))
     second.end(second.task().number)
-    assert desk.outcome(seq).status is Status.DONE
+    assert harness.outcome(seq).status is Status.DONE
     second.hang_up()
 
 
@@ -232,8 +232,8 @@ def test_an_invalid_hello_is_refused_with_the_reason(port: int, hello: dict[str,
     assert why in worker.error.details()  # type: ignore[attr-defined]
 
 
-def test_a_worker_without_the_token_is_refused(desk: Desk) -> None:
-    port = desk.executor.listen("127.0.0.1:0", Access(token=TOKEN))
+def test_a_worker_without_the_token_is_refused(harness: ExecutorHarness) -> None:
+    port = harness.executor.listen("127.0.0.1:0", Access(token=TOKEN))
     for headers in ((), (("authorization", "Bearer wrong"),)):
         stranger = RawWorker(port, headers=headers)
         stranger.heard("end")
@@ -244,22 +244,22 @@ def test_a_worker_without_the_token_is_refused(desk: Desk) -> None:
     friend.hang_up()
 
 
-def test_listening_beyond_loopback_requires_tls(desk: Desk) -> None:
+def test_listening_beyond_loopback_requires_tls(harness: ExecutorHarness) -> None:
     with pytest.raises(ExecutorError, match="would not be encrypted"):
-        desk.executor.listen("0.0.0.0:0", Access(token=TOKEN))
+        harness.executor.listen("0.0.0.0:0", Access(token=TOKEN))
 
 
 def test_an_executor_that_stops_lets_its_workers_finish() -> None:
-    desk = Desk(())
-    worker = RawWorker(desk.executor.listen("127.0.0.1:0"))
+    harness = ExecutorHarness(())
+    worker = RawWorker(harness.executor.listen("127.0.0.1:0"))
     worker.heard("welcome")
-    seq = desk.offer("work")
+    seq = harness.offer("work")
     number = worker.task().number
-    stopping = threading.Thread(target=desk.executor.stop, args=(20.0,))
+    stopping = threading.Thread(target=harness.executor.stop, args=(20.0,))
     stopping.start()
     worker.heard("drain")
     worker.end(number)
-    assert desk.outcome(seq).status is Status.DONE
+    assert harness.outcome(seq).status is Status.DONE
     worker.hang_up()
     stopping.join(10.0)
     assert not stopping.is_alive()

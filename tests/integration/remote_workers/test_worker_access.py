@@ -14,7 +14,7 @@ import pytest
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor import ExecutorError, Status
 from quorate.executor.rpc import Access, RemoteWorker
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -36,21 +36,21 @@ def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def desk() -> Iterator[Desk]:
-    desk = Desk(())
-    yield desk
-    desk.executor.stop(0.0)
+def harness() -> Iterator[ExecutorHarness]:
+    harness = ExecutorHarness(())
+    yield harness
+    harness.executor.stop(0.0)
 
 
 @pytest.fixture(scope="module")
-def ports(desk: Desk, certs: Path) -> Mapping[str, int]:
+def ports(harness: ExecutorHarness, certs: Path) -> Mapping[str, int]:
     """Return the ports of three listeners of one executor, each with different access rules."""
     own = TlsFiles.of_node(certs, NODE)
     tls = {"ca": own.ca, "certificate": own.certificate, "key": own.key}
     return {
-        "certificates": desk.executor.listen("127.0.0.1:0", Access(**tls)),
-        "certificates and token": desk.executor.listen("127.0.0.1:0", Access(**tls, token=TOKEN)),
-        "plain": desk.executor.listen("127.0.0.1:0"),
+        "certificates": harness.executor.listen("127.0.0.1:0", Access(**tls)),
+        "certificates and token": harness.executor.listen("127.0.0.1:0", Access(**tls, token=TOKEN)),
+        "plain": harness.executor.listen("127.0.0.1:0"),
     }
 
 
@@ -61,20 +61,25 @@ def shown(certs: Path, whose: str, ca: Path | None = None) -> Access:
 
 @pytest.mark.parametrize("door", ["certificates", "certificates and token"])
 def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
-    desk: Desk, certs: Path, ports: Mapping[str, int], door: str, caplog: pytest.LogCaptureFixture, tmp_path: Path
+    harness: ExecutorHarness,
+    certs: Path,
+    ports: Mapping[str, int],
+    door: str,
+    caplog: pytest.LogCaptureFixture,
+    tmp_path: Path,
 ) -> None:
     caplog.set_level(logging.DEBUG)
     access = shown(certs, "") if door == "certificates" else Access(ca=certs / "ca.crt", token=TOKEN)
     with RemoteWorker(f"127.0.0.1:{ports[door]}", [HANDLERS], access=access, slots=1) as worker:
-        await_that(lambda: "echo" in desk.executor.handlers, "the worker did not come")
-        assert desk.value("echo", "over TLS") == "over TLS"
+        await_that(lambda: "echo" in harness.executor.handlers, "the worker did not come")
+        assert harness.value("echo", "over TLS") == "over TLS"
         # And when it leaves, it finishes what it has
-        seq = desk.offer("wait", str(tmp_path / "started"), str(tmp_path / "go"))
+        seq = harness.offer("wait", str(tmp_path / "started"), str(tmp_path / "go"))
         await_file(tmp_path / "started")
         leaving = threading.Thread(target=worker.stop)
         leaving.start()
         (tmp_path / "go").touch()
-        assert desk.outcome(seq).status is Status.DONE
+        assert harness.outcome(seq).status is Status.DONE
         leaving.join()
     # Then neither side has logged the token
     assert TOKEN not in caplog.text + repr(access)

@@ -199,7 +199,7 @@ def close_everything():
 '''
 
 
-class Desk:
+class ExecutorHarness:
     """Wraps an executor, and collects its outcomes by sequence number so that tests can wait for them."""
 
     def __init__(

@@ -24,16 +24,16 @@ from quorate.executor import (
     owner_thread,
 )
 from quorate.executor.encoding.payload import lost_value
-from tests.integration.standalone_executor.executor_desk import WAIT_S, Desk, await_file, await_that
+from tests.integration.standalone_executor.executor_desk import WAIT_S, ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.integration
 
-Make = Callable[..., Desk]
+Make = Callable[..., ExecutorHarness]
 ADD_PAUSED = Limits(paused_handlers=frozenset({"add"}))
 
 
-def test_executor_reports_results_errors_and_invalid_calls(desk: Make) -> None:
-    one = desk()
+def test_executor_reports_results_errors_and_invalid_calls(make_harness: Make) -> None:
+    one = make_harness()
     assert one.executor.handlers["later"].is_async
     assert one.value("add", 2, b=3) == 5
     assert one.value("nothing") is None
@@ -66,8 +66,8 @@ def test_an_unstarted_executor_can_be_queried_and_tuned_but_refuses_tasks(module
 
 
 @pytest.mark.parametrize("name", ["soft", "soft_async"])
-def test_soft_time_out_keeps_the_worker(desk: Make, name: str) -> None:
-    one = desk()
+def test_soft_time_out_keeps_the_worker(make_harness: Make, name: str) -> None:
+    one = make_harness()
     one.value("later", 1)  # so that the event loop's process is there
     before = one.pids()
     assert one.run(name).status is Status.TIMED_OUT
@@ -76,8 +76,8 @@ def test_soft_time_out_keeps_the_worker(desk: Make, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["hard", "hard_in_c"])
-def test_hard_time_out_kills_the_worker_and_nothing_else(desk: Make, name: str) -> None:
-    one = desk()
+def test_hard_time_out_kills_the_worker_and_nothing_else(make_harness: Make, name: str) -> None:
+    one = make_harness()
     before = one.pids()
     outcome = one.run(name)
     assert (outcome.status, "killed" in (outcome.error or "")) == (Status.TIMED_OUT, True)
@@ -85,14 +85,14 @@ def test_hard_time_out_kills_the_worker_and_nothing_else(desk: Make, name: str) 
     assert len(before - one.pids()) == 1
 
 
-def test_many_brief_tasks_end_once_each(desk: Make) -> None:
-    one = desk(2)
+def test_many_brief_tasks_end_once_each(make_harness: Make) -> None:
+    one = make_harness(2)
     seqs = one.offer_many("add", [(number, 1) for number in range(2000)])
     assert [one.outcome(seq).status for seq in seqs] == [Status.DONE] * 2000
 
 
-def test_queued_and_running_tasks_can_be_cancelled(desk: Make, tmp_path: Path) -> None:
-    one = desk(2, limits=ADD_PAUSED)
+def test_queued_and_running_tasks_can_be_cancelled(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness(2, limits=ADD_PAUSED)
     two = [one.offer("wait_for", str(tmp_path / "never"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
@@ -110,8 +110,8 @@ def test_queued_and_running_tasks_can_be_cancelled(desk: Make, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("name", ["wait_in_thread", "wait_in_loop"])
-def test_threads_and_coroutines_are_cancelled_one_by_one(desk: Make, tmp_path: Path, name: str) -> None:
-    one = desk()
+def test_threads_and_coroutines_are_cancelled_one_by_one(make_harness: Make, tmp_path: Path, name: str) -> None:
+    one = make_harness()
     two = [one.offer(name, str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
@@ -124,8 +124,8 @@ def test_threads_and_coroutines_are_cancelled_one_by_one(desk: Make, tmp_path: P
     assert one.pids() == before
 
 
-def test_a_task_that_ignores_cancellation_is_killed_on_request(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_a_task_that_ignores_cancellation_is_killed_on_request(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
     await_file(tmp_path / "started")
     assert one.executor.cancel(seq, kill_after_s=0.1)
@@ -133,8 +133,8 @@ def test_a_task_that_ignores_cancellation_is_killed_on_request(desk: Make, tmp_p
     assert (outcome.status, "cancellation" in (outcome.error or "")) == (Status.CANCELLED, True)
 
 
-def test_stop_returns_unstarted_tasks(desk: Make, tmp_path: Path) -> None:
-    one = desk(2, limits=ADD_PAUSED)
+def test_stop_returns_unstarted_tasks(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness(2, limits=ADD_PAUSED)
     running = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
@@ -156,10 +156,10 @@ def test_stop_returns_unstarted_tasks(desk: Make, tmp_path: Path) -> None:
 
 
 def test_stop_waits_for_the_stop_hooks_of_idle_workers_but_not_for_tasks_beyond_the_grace(
-    desk: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    make_harness: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FAREWELL", str(tmp_path))
-    idle, busy = desk(), desk()
+    idle, busy = make_harness(), make_harness()
     idle.value("add", 1, 1)
     pids = {runner.pid for runner in idle.executor.statistics().runners if runner.state == "ready"}
     running = busy.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
@@ -173,16 +173,16 @@ def test_stop_waits_for_the_stop_hooks_of_idle_workers_but_not_for_tasks_beyond_
     assert {int(path.name.split()[1]) for path in tmp_path.glob("farewell *")} >= pids
 
 
-def test_stop_under_load_gives_each_task_one_outcome(desk: Make) -> None:
-    one = desk(2)
+def test_stop_under_load_gives_each_task_one_outcome(make_harness: Make) -> None:
+    one = make_harness(2)
     one.value("add", 1, 1)
     offered = one.offer_many("add", [(number, 1) for number in range(3000)])
     one.executor.stop(0.5)
     assert {one.outcomes[seq].status for seq in offered} <= {Status.DONE, Status.RETURNED}
 
 
-def test_progress_and_output_come_with_the_task(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_progress_and_output_come_with_the_task(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     seq = one.offer("tell", path=str(tmp_path / "go"))
     one.until(lambda: bool(one.progress), "no progress")
     assert (one.progress[0].seq, one.progress[0].done, one.progress[0].total) == (seq, 1, 3)
@@ -194,8 +194,8 @@ def test_progress_and_output_come_with_the_task(desk: Make, tmp_path: Path) -> N
     assert "ERROR shop: logged" in output
 
 
-def test_limits_can_be_changed_at_runtime(desk: Make, tmp_path: Path) -> None:
-    one = desk(limits=ADD_PAUSED)
+def test_limits_can_be_changed_at_runtime(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness(limits=ADD_PAUSED)
     paused = one.offer("add", 1, 2)
     assert one.value("about")
     assert paused not in one.outcomes
@@ -207,8 +207,8 @@ def test_limits_can_be_changed_at_runtime(desk: Make, tmp_path: Path) -> None:
     assert one.executor.limits == Limits()
 
 
-def test_a_paused_lane_has_no_capacity(desk: Make) -> None:
-    one = desk(limits=Limits(paused_lanes=frozenset({Lane.CPU_SHORT})))
+def test_a_paused_lane_has_no_capacity(make_harness: Make) -> None:
+    one = make_harness(limits=Limits(paused_lanes=frozenset({Lane.CPU_SHORT})))
     assert one.executor.statistics().lanes[Lane.CPU_SHORT].room == 0
     assert one.executor.room(Lane.CPU_SHORT) == 0
     assert one.executor.room(Lane.CPU_LONG) > 0
@@ -249,8 +249,8 @@ def test_a_check_can_be_in_a_module_that_imports_the_handlers(tmp_path: Path, mo
         assert set(executor.handlers) == {"pay", "late"}
 
 
-def test_an_offer_over_the_task_limit_is_refused_entirely(desk: Make) -> None:
-    one = desk()
+def test_an_offer_over_the_task_limit_is_refused_entirely(make_harness: Make) -> None:
+    one = make_harness()
     tasks = [Task(seq, seq, 1, "nothing", encode_arguments((), {})) for seq in range(20_001)]
     with pytest.raises(Exception, match="the limit is 20000"):
         one.executor.offer(tasks)
@@ -286,8 +286,8 @@ def test_on_done_receives_tasks_that_returned_none(module: str) -> None:
     assert outcomes.empty()
 
 
-def test_an_unencodable_key_fails_only_its_own_task(desk: Make) -> None:
-    one = desk()
+def test_an_unencodable_key_fails_only_its_own_task(make_harness: Make) -> None:
+    one = make_harness()
     nothing = encode_arguments((), {})
     one.executor.offer([Task(seq, 2**64 if seq == 1001 else seq, 1, "nothing", nothing) for seq in range(1000, 1003)])
     assert [one.outcome(seq).status for seq in range(1000, 1003)] == [Status.DONE, Status.FAILED, Status.DONE]

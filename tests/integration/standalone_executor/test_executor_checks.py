@@ -92,7 +92,7 @@ def unchecked(): pass
 '''
 
 
-class Desk:
+class CheckHarness:
     """Wraps an executor, and collects the outcomes of its checks and tasks by sequence number."""
 
     def __init__(self, module: str) -> None:
@@ -123,18 +123,18 @@ class Desk:
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+def harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CheckHarness]:
     folder = tmp_path_factory.mktemp("checked")
     (folder / "checked_handlers.py").write_text(HANDLERS)
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(str(folder))
-        desk = Desk("checked_handlers")
-        yield desk
-        desk.executor.stop(1.0)
+        harness = CheckHarness("checked_handlers")
+        yield harness
+        harness.executor.stop(1.0)
 
 
-def test_executor_exposes_the_guarantee_and_check_terms_of_a_handler(desk: Desk) -> None:
-    handlers = desk.executor.handlers
+def test_executor_exposes_the_guarantee_and_check_terms_of_a_handler(harness: CheckHarness) -> None:
+    handlers = harness.executor.handlers
     assert handlers["in_loop"].guarantee is Guarantee.EXACTLY_ONCE
     assert handlers["in_loop"].check == CheckTerms(settle_s=60.0, is_async=True)
     assert handlers["once"].guarantee is Guarantee.AT_MOST_ONCE
@@ -145,21 +145,23 @@ def test_executor_exposes_the_guarantee_and_check_terms_of_a_handler(desk: Desk)
 @pytest.mark.parametrize(
     ("handler", "form"), [("in_process", Form.PROCESS), ("in_thread", Form.THREADS), ("in_loop", Form.LOOP)]
 )
-def test_a_check_receives_the_arguments_and_context_in_every_worker_type(desk: Desk, handler: str, form: Form) -> None:
-    outcome = desk.ask(handler, "x", b=[1], attempt=2, kind="k")
+def test_a_check_receives_the_arguments_and_context_in_every_worker_type(
+    harness: CheckHarness, handler: str, form: Form
+) -> None:
+    outcome = harness.ask(handler, "x", b=[1], attempt=2, kind="k")
     assert outcome.status is Status.DONE
     assert (outcome.result, outcome.error) == (None, None)
     assert outcome.checked is not None
     assert outcome.checked.answer is Answer.DONE
     told, _, pid = outcome.checked.why.rpartition(" ")
     assert told == f"x [1] {handler} {outcome.key} 2 k"
-    forms = {runner.pid: runner.form for runner in desk.executor.statistics().runners}
+    forms = {runner.pid: runner.form for runner in harness.executor.statistics().runners}
     assert forms[int(pid)] is form
 
 
 @pytest.mark.parametrize(("said", "answer"), [("yes", Answer.DONE), ("no", Answer.NOT_DONE), ("?", Answer.UNKNOWN)])
-def test_true_false_and_none_map_to_done_not_done_and_unknown(desk: Desk, said: str, answer: Answer) -> None:
-    outcome = desk.ask("plain", said)
+def test_true_false_and_none_map_to_done_not_done_and_unknown(harness: CheckHarness, said: str, answer: Answer) -> None:
+    outcome = harness.ask("plain", said)
     assert outcome.checked is not None
     assert outcome.checked.answer is answer
     assert outcome.output == "looked\n"
@@ -177,57 +179,59 @@ def test_true_false_and_none_map_to_done_not_done_and_unknown(desk: Desk, said: 
     ],
 )
 @pytest.mark.parametrize("handler", ["breaks_in_process", "breaks_in_thread", "breaks_in_loop"])
-def test_any_check_failure_yields_unknown(desk: Desk, handler: str, how: str, status: Status, why: str) -> None:
-    outcome = desk.ask(handler, how)
+def test_any_check_failure_yields_unknown(
+    harness: CheckHarness, handler: str, how: str, status: Status, why: str
+) -> None:
+    outcome = harness.ask(handler, how)
     assert outcome.status is status, outcome
     assert outcome.checked is not None
     assert outcome.checked.answer is Answer.UNKNOWN
     assert why in outcome.checked.why
     assert "secret" not in repr(outcome)
-    assert desk.ask("plain", "yes").checked == CheckResult(Answer.DONE)
+    assert harness.ask("plain", "yes").checked == CheckResult(Answer.DONE)
 
 
-def test_a_check_that_ignores_its_timeout_is_killed(desk: Desk) -> None:
-    outcome = desk.ask("breaks_in_process", "listens to nobody")
+def test_a_check_that_ignores_its_timeout_is_killed(harness: CheckHarness) -> None:
+    outcome = harness.ask("breaks_in_process", "listens to nobody")
     assert outcome.status is Status.TIMED_OUT
     assert outcome.checked == (Answer.UNKNOWN, "the check of 'breaks_in_process' did not answer within 0.3 s")
 
 
 @pytest.mark.parametrize("handler", ["unchecked", "once", "nobody"])
-def test_a_handler_without_a_check_yields_unknown(desk: Desk, handler: str) -> None:
-    outcome = desk.ask(handler)
+def test_a_handler_without_a_check_yields_unknown(harness: CheckHarness, handler: str) -> None:
+    outcome = harness.ask(handler)
     assert outcome.status is Status.UNKNOWN_HANDLER
     assert outcome.checked == (Answer.UNKNOWN, f"no check is loaded for handler {handler!r}")
 
 
-def test_a_check_cannot_be_submitted_as_a_task(desk: Desk) -> None:
-    task = desk.task("check of plain", "yes")
-    desk.executor.offer([task])
-    outcome = desk.outcome(task)
+def test_a_check_cannot_be_submitted_as_a_task(harness: CheckHarness) -> None:
+    task = harness.task("check of plain", "yes")
+    harness.executor.offer([task])
+    outcome = harness.outcome(task)
     assert (outcome.status, outcome.checked) == (Status.UNKNOWN_HANDLER, None)
 
 
-def test_a_cancelled_check_frees_its_sequence_number_for_the_task(desk: Desk, tmp_path: Path) -> None:
-    task = desk.task("slow", "waits", str(tmp_path / "asked"))
-    desk.executor.check([task])
+def test_a_cancelled_check_frees_its_sequence_number_for_the_task(harness: CheckHarness, tmp_path: Path) -> None:
+    task = harness.task("slow", "waits", str(tmp_path / "asked"))
+    harness.executor.check([task])
     await_file(tmp_path / "asked")
-    assert desk.executor.cancel(task.seq)
-    asked = desk.outcome(task)
+    assert harness.executor.cancel(task.seq)
+    asked = harness.outcome(task)
     assert (asked.status, asked.checked) == (Status.CANCELLED, (Answer.UNKNOWN, "the check of 'slow' was cancelled"))
-    desk.executor.offer([task])
-    ran = desk.outcome(task)
+    harness.executor.offer([task])
+    ran = harness.outcome(task)
     assert (ran.status, ran.checked) == (Status.DONE, None)
 
 
-def test_checks_are_measured_separately_and_not_counted_as_tasks(desk: Desk) -> None:
-    before = desk.executor.statistics()
-    questions = [desk.task("plain", "yes") for _ in range(200)]
-    runs = [desk.task("plain", "yes") for _ in range(100)]
-    desk.executor.check(questions)
-    desk.executor.offer(runs)
-    assert all(desk.outcome(task).checked == (Answer.DONE, "") for task in questions)
-    assert all(desk.outcome(task).checked is None for task in runs)
-    after = desk.executor.statistics()
+def test_checks_are_measured_separately_and_not_counted_as_tasks(harness: CheckHarness) -> None:
+    before = harness.executor.statistics()
+    questions = [harness.task("plain", "yes") for _ in range(200)]
+    runs = [harness.task("plain", "yes") for _ in range(100)]
+    harness.executor.check(questions)
+    harness.executor.offer(runs)
+    assert all(harness.outcome(task).checked == (Answer.DONE, "") for task in questions)
+    assert all(harness.outcome(task).checked is None for task in runs)
+    after = harness.executor.statistics()
     assert after.asked - before.asked == 200
     assert after.done - before.done == 100
     assert after.handlers["plain"].count == 100
@@ -237,11 +241,11 @@ def test_checks_are_measured_separately_and_not_counted_as_tasks(desk: Desk) -> 
 def test_stop_returns_unstarted_checks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "stopped_checked_handlers.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(str(tmp_path))
-    desk = Desk("stopped_checked_handlers")
-    tasks = [desk.task("slow", "waits", str(tmp_path / f"{n}")) for n in range(20)]
-    desk.executor.check(tasks)
+    harness = CheckHarness("stopped_checked_handlers")
+    tasks = [harness.task("slow", "waits", str(tmp_path / f"{n}")) for n in range(20)]
+    harness.executor.check(tasks)
     await_file(tmp_path / "0")
-    desk.executor.stop(0.0)
-    outcomes = [desk.outcome(task) for task in tasks]
+    harness.executor.stop(0.0)
+    outcomes = [harness.outcome(task) for task in tasks]
     assert all(outcome.checked is not None and outcome.checked.answer is Answer.UNKNOWN for outcome in outcomes)
     assert outcomes[-1].status is Status.RETURNED

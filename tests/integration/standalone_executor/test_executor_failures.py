@@ -11,14 +11,21 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Executor, Form, Lane, Reason, Status, Task, encode_arguments
-from tests.integration.standalone_executor.executor_desk import WAIT_S, Desk, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_desk import (
+    WAIT_S,
+    ExecutorHarness,
+    await_file,
+    await_that,
+    is_alive,
+    kill,
+)
 
 pytestmark = pytest.mark.integration
 
-Make = Callable[..., Desk]
+Make = Callable[..., ExecutorHarness]
 
 
-def settle_as_brief(one: Desk, handler: str, *args: object) -> None:
+def settle_as_brief(one: ExecutorHarness, handler: str, *args: object) -> None:
     """Run the handler often enough that its tasks are sent in batches."""
     for seq in one.offer_many(handler, [args] * 1000):
         assert one.outcome(seq).status is Status.DONE
@@ -27,8 +34,8 @@ def settle_as_brief(one: Desk, handler: str, *args: object) -> None:
 @pytest.mark.parametrize(
     ("handler", "how"), [("segfault", "SIGSEGV"), ("leave_at_once", "exit code 7"), ("close_everything", "ended")]
 )
-def test_a_crash_costs_only_its_own_task_and_reports_the_cause(desk: Make, handler: str, how: str) -> None:
-    one = desk()
+def test_a_crash_costs_only_its_own_task_and_reports_the_cause(make_harness: Make, handler: str, how: str) -> None:
+    one = make_harness()
     died = one.run(handler)
     assert (died.status, how in (died.error or "")) == (Status.DIED, True), died
     assert handler in (died.error or "")
@@ -36,8 +43,8 @@ def test_a_crash_costs_only_its_own_task_and_reports_the_cause(desk: Make, handl
     assert one.executor.statistics().died == 1
 
 
-def test_a_crash_in_a_batch_charges_only_the_culprit_and_later_tasks_still_run(desk: Make) -> None:
-    one = desk()
+def test_a_crash_in_a_batch_charges_only_the_culprit_and_later_tasks_still_run(make_harness: Make) -> None:
+    one = make_harness()
     settle_as_brief(one, "brief", 0, -1)
     # When
     seqs = one.offer_many("brief", [(number, 30) for number in range(64)])
@@ -48,8 +55,8 @@ def test_a_crash_in_a_batch_charges_only_the_culprit_and_later_tasks_still_run(d
     assert set(statuses[31:]) == {Status.DONE}
 
 
-def test_a_kill_from_outside_fails_only_the_task_in_that_worker(desk: Make, tmp_path: Path) -> None:
-    one = desk(2)
+def test_a_kill_from_outside_fails_only_the_task_in_that_worker(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness(2)
     runs = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
@@ -61,31 +68,31 @@ def test_a_kill_from_outside_fails_only_the_task_in_that_worker(desk: Make, tmp_
     assert statuses == [Status.DIED, Status.DONE]
 
 
-def test_a_forked_copy_that_returns_from_the_handler_reports_nothing(desk: Make) -> None:
-    one = desk()
+def test_a_forked_copy_that_returns_from_the_handler_reports_nothing(make_harness: Make) -> None:
+    one = make_harness()
     assert one.value("fork_and_leave", "") == "original"
     assert one.value("add", 1, 2) == 3
 
 
-def test_a_forked_copy_that_outlives_its_worker_does_not_hide_the_death(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_a_forked_copy_that_outlives_its_worker_does_not_hide_the_death(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     died = one.run("fork_and_stay", str(tmp_path / "go"))
     (tmp_path / "go").touch()
     assert (died.status, "SIGKILL" in (died.error or "")) == (Status.DIED, True)
     assert one.value("add", 1, 2) == 3
 
 
-def test_a_crash_in_a_thread_worker_charges_all_its_running_tasks(desk: Make, tmp_path: Path) -> None:
+def test_a_crash_in_a_thread_worker_charges_all_its_running_tasks(make_harness: Make, tmp_path: Path) -> None:
     """The executor cannot know which of them caused it."""
-    one = desk()
+    one = make_harness()
     neighbour = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     assert one.run("crash_in_thread").status is Status.DIED
     assert one.outcome(neighbour).status is Status.DIED
 
 
-def test_a_task_that_died_twice_in_a_shared_worker_runs_alone(desk: Make) -> None:
-    one = desk()
+def test_a_task_that_died_twice_in_a_shared_worker_runs_alone(make_harness: Make) -> None:
+    one = make_harness()
     one.run("crash_in_thread")
     alone = one.offer("crash_in_thread", attempt=3)
     assert "crash_in_thread" in (one.outcome(alone).error or "")
@@ -93,8 +100,8 @@ def test_a_task_that_died_twice_in_a_shared_worker_runs_alone(desk: Make) -> Non
     assert reasons, one.executor.reasons()
 
 
-def test_an_uninterruptible_thread_is_abandoned_and_its_worker_continues(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_an_uninterruptible_thread_is_abandoned_and_its_worker_continues(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     assert one.run("deaf_thread", str(tmp_path / "go")).status is Status.TIMED_OUT
@@ -103,8 +110,8 @@ def test_an_uninterruptible_thread_is_abandoned_and_its_worker_continues(desk: M
     assert one.outcome(first).status is Status.DONE
 
 
-def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     (runner,) = [each for each in one.executor.statistics().runners if each.running]
@@ -119,8 +126,8 @@ def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(desk: 
     await_that(lambda: not is_alive(runner.pid), "its process was kept")
 
 
-def test_only_the_task_that_blocks_the_event_loop_is_charged(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_only_the_task_that_blocks_the_event_loop_is_charged(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     neighbour = one.offer("wait_in_loop", str(tmp_path / "never"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
     stuck = one.run("hold_the_loop", str(tmp_path / "never"))
@@ -128,16 +135,16 @@ def test_only_the_task_that_blocks_the_event_loop_is_charged(desk: Make, tmp_pat
     assert one.outcome(neighbour).status is Status.LOST
 
 
-def test_a_worker_is_recycled_after_recycle_after_tasks(desk: Make) -> None:
-    one = desk()
+def test_a_worker_is_recycled_after_recycle_after_tasks(make_harness: Make) -> None:
+    one = make_harness()
     pids = [one.value("worn") for _ in range(25)]
     assert len(set(pids)) >= 3
     assert one.executor.statistics().died == 0
 
 
 @pytest.mark.slow
-def test_a_runner_that_grows_is_replaced_without_losing_a_task(desk: Make) -> None:
-    one = desk()
+def test_a_runner_that_grows_is_replaced_without_losing_a_task(make_harness: Make) -> None:
+    one = make_harness()
     pids: list[int] = []
 
     def is_replaced() -> bool:
@@ -150,9 +157,9 @@ def test_a_runner_that_grows_is_replaced_without_losing_a_task(desk: Make) -> No
 
 
 def test_a_module_that_breaks_later_is_reloaded_with_backoff_and_a_reason(
-    desk: Make, tmp_path: Path, module: str
+    make_harness: Make, tmp_path: Path, module: str
 ) -> None:
-    one = desk()
+    one = make_harness()
     assert one.value("add", 1, 2) == 3
     (tmp_path / f"{module}.py").write_text("raise RuntimeError('broken by a deployment')")
 
@@ -169,8 +176,8 @@ def test_a_module_that_breaks_later_is_reloaded_with_backoff_and_a_reason(
     assert one.outcome(one.offer("add", 2, 3)).status is Status.DONE
 
 
-def test_the_fork_server_may_die_and_runners_are_still_replaced(desk: Make) -> None:
-    one = desk()
+def test_the_fork_server_may_die_and_runners_are_still_replaced(make_harness: Make) -> None:
+    one = make_harness()
     before = one.pids()
     for _ in range(3):
         # A worker forked by the previous fork server may run the task before the next fork server exists.
@@ -182,9 +189,9 @@ def test_the_fork_server_may_die_and_runners_are_still_replaced(desk: Make) -> N
     assert not before & one.pids()
 
 
-def test_a_warm_spare_takes_over_immediately(desk: Make, tmp_path: Path, module: str) -> None:
+def test_a_warm_spare_takes_over_immediately(make_harness: Make, tmp_path: Path, module: str) -> None:
     """The module no longer finishes loading, so any worker that runs a task after the kill existed before it."""
-    one = desk()
+    one = make_harness()
     assert one.value("add", 1, 2) == 3
 
     def ready() -> int:
@@ -205,7 +212,7 @@ def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: s
     program = os.fork()
     if program == 0:
         try:
-            one = Desk([module], workers=2)
+            one = ExecutorHarness([module], workers=2)
             one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
             one.offer("keep_the_interpreter", str(tmp_path / "started too"))
             await_file(tmp_path / "started")
@@ -225,9 +232,9 @@ def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: s
         await_that(lambda pid=pid: not is_alive(pid), f"process {pid} is still there")
 
 
-def test_a_handler_that_turns_long_does_not_keep_short_ones_waiting(desk: Make, tmp_path: Path) -> None:
+def test_a_handler_that_turns_long_does_not_keep_short_ones_waiting(make_harness: Make, tmp_path: Path) -> None:
     """The long tasks block their workers until the test releases them, and are relabeled meanwhile."""
-    one = desk(2)
+    one = make_harness(2)
     stuck = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(6)]
     await_file(tmp_path / "started0")
     for _ in range(20):

@@ -16,11 +16,11 @@ from quorate.executor.labels.labels import Labels
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
-Make = Callable[..., Desk]
+Make = Callable[..., ExecutorHarness]
 
 
 @pytest.mark.parametrize("error", [ValueError, RuntimeError])
@@ -29,7 +29,7 @@ Make = Callable[..., Desk]
     [(Labels, "observe"), (Sender, "ended"), (Backlog, "offer"), (Scheduler, "tick"), (Scheduler, "rooms")],
 )
 def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
-    desk: Make,
+    make_harness: Make,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
@@ -38,7 +38,7 @@ def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     error: type[Exception],
 ) -> None:
     # Given tasks that run, that wait, and that are about to end
-    one = desk(2)
+    one = make_harness(2)
     seqs = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(12)]
     seqs += [one.offer("wait_in_thread", str(tmp_path / "end"), str(tmp_path / "in thread"))]
     ending = one.offer("wait_in_loop", str(tmp_path / "end"), str(tmp_path / "in loop"))
@@ -107,7 +107,7 @@ def test_an_invalid_message_kills_only_the_worker_that_sent_it(
 ) -> None:
     (tmp_path / "speaking_handlers.py").write_text(SPEAK)
     caplog.set_level(logging.ERROR)
-    one = Desk([module, "speaking_handlers"])
+    one = ExecutorHarness([module, "speaking_handlers"])
     try:
         assert one.run("talk", message).status is Status.DIED
         assert one.value("add", 1, 2) == 3

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor.runners.fork_server_client import ForkServerClient
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that, is_alive, kill
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -78,7 +78,7 @@ def live_apart(tmp_path: Path) -> Iterator[LiveApart]:
         yield make
 
 
-def begin_what_cannot_end_itself(one: Desk, folder: Path) -> list[int]:
+def begin_what_cannot_end_itself(one: ExecutorHarness, folder: Path) -> list[int]:
     """Start one task that ignores interrupts and one that holds the GIL. Return the workers' process IDs."""
     one.offer("deaf", str(folder / "started"), str(folder / "never"))
     one.offer("keep_the_interpreter", str(folder / "started too"))
@@ -91,7 +91,7 @@ def test_last_will_runs_once_after_the_program_and_its_workers_are_dead(
     tmp_path: Path, module: str, live_apart: LiveApart
 ) -> None:
     def live() -> list[int]:
-        one = Desk([module], workers=2)
+        one = ExecutorHarness([module], workers=2)
         one.executor.last_will(will(tmp_path, "first"))
         one.executor.last_will(will(tmp_path, "last"))
         return begin_what_cannot_end_itself(one, tmp_path)
@@ -107,7 +107,7 @@ def test_last_will_runs_once_after_the_program_and_its_workers_are_dead(
 def test_last_will_does_not_run_after_a_stop_or_a_withdrawal(tmp_path: Path, module: str) -> None:
     (tmp_path / "pids").touch()
     for withdraw in (False, True):
-        one = Desk([module])
+        one = ExecutorHarness([module])
         one.executor.last_will(will(tmp_path, "stopped"))
         if withdraw:
             one.executor.last_will([])
@@ -122,7 +122,7 @@ def test_a_replacement_fork_server_runs_no_last_will_because_it_cannot_track_ear
     tmp_path: Path, module: str, live_apart: LiveApart
 ) -> None:
     def live() -> list[int]:
-        one = Desk([module], workers=2)
+        one = ExecutorHarness([module], workers=2)
         one.executor.last_will(will(tmp_path, "never"))
         first = one.executor.fork_server_pid
         assert first is not None

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.executor import Form, Limits, Status
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that, is_alive, kill
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -20,17 +20,17 @@ SOON_S = LEASE_MARGIN_S + 0.7
 FAR_S = 600.0
 WAITS = ["wait_for", "wait_in_thread", "wait_in_loop"]
 
-Make = Callable[..., Desk]
+Make = Callable[..., ExecutorHarness]
 
 
-def hold(one: Desk, lease: int = LEASE, for_s: float = FAR_S) -> float:
+def hold(one: ExecutorHarness, lease: int = LEASE, for_s: float = FAR_S) -> float:
     """Hold the lease for `for_s` seconds, and return its deadline."""
     until_s = time.monotonic() + for_s
     one.executor.hold(lease, until_s)
     return until_s
 
 
-def begin(one: Desk, handler: str, folder: Path, name: str, *, lease: int) -> int:
+def begin(one: ExecutorHarness, handler: str, folder: Path, name: str, *, lease: int) -> int:
     """Start a task that runs until the file "go" exists, and return its sequence number."""
     seq = one.offer(handler, str(folder / "go"), str(folder / name), lease=lease)
     await_file(folder / name)
@@ -38,8 +38,8 @@ def begin(one: Desk, handler: str, folder: Path, name: str, *, lease: int) -> in
 
 
 @pytest.mark.parametrize("handler", ["add", "later"])
-def test_a_task_whose_lease_is_not_held_is_returned(desk: Make, handler: str) -> None:
-    one = desk()
+def test_a_task_whose_lease_is_not_held_is_returned(make_harness: Make, handler: str) -> None:
+    one = make_harness()
     arguments = (1, 2) if handler == "add" else (3,)
     assert one.run(handler, *arguments, lease=LEASE).status is Status.RETURNED
     hold(one, for_s=LEASE_MARGIN_S)
@@ -50,8 +50,8 @@ def test_a_task_whose_lease_is_not_held_is_returned(desk: Make, handler: str) ->
     assert one.value(handler, *arguments) == 3
 
 
-def test_replacement_workers_know_the_lease(desk: Make) -> None:
-    one = desk()
+def test_replacement_workers_know_the_lease(make_harness: Make) -> None:
+    one = make_harness()
     hold(one)
     before = one.pids()
     for pid in before:
@@ -62,9 +62,9 @@ def test_replacement_workers_know_the_lease(desk: Make) -> None:
 
 @pytest.mark.parametrize("handler", WAITS)
 def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
-    desk: Make, tmp_path: Path, handler: str
+    make_harness: Make, tmp_path: Path, handler: str
 ) -> None:
-    one = desk(3)
+    one = make_harness(3)
     other = "wait_in_thread" if handler == "wait_for" else "wait_for"
     free = begin(one, other, tmp_path, "free", lease=0)
     until_s = hold(one, for_s=SOON_S)
@@ -82,8 +82,8 @@ def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
     assert one.outcome(begin(one, handler, tmp_path, "again", lease=LEASE)).status is Status.DONE
 
 
-def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     until_s = hold(one, for_s=SOON_S)
     seq = one.offer("keep_the_interpreter", str(tmp_path / "started"), lease=LEASE)
     await_file(tmp_path / "started")
@@ -91,8 +91,10 @@ def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(desk: M
     assert time.monotonic() < until_s
 
 
-def test_a_new_lease_returns_queued_tasks_and_ends_running_tasks_of_the_old_one(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_a_new_lease_returns_queued_tasks_and_ends_running_tasks_of_the_old_one(
+    make_harness: Make, tmp_path: Path
+) -> None:
+    one = make_harness()
     hold(one)
     running = begin(one, "wait_for", tmp_path, "started", lease=LEASE)
     waiting = one.offer_many(
@@ -105,8 +107,8 @@ def test_a_new_lease_returns_queued_tasks_and_ends_running_tasks_of_the_old_one(
     assert set(statuses) <= {Status.RETURNED, Status.LOST}
 
 
-def test_a_new_lease_immediately_returns_paused_tasks_of_the_old_one(desk: Make) -> None:
-    one = desk(limits=Limits(paused_handlers=frozenset({"add"})))
+def test_a_new_lease_immediately_returns_paused_tasks_of_the_old_one(make_harness: Make) -> None:
+    one = make_harness(limits=Limits(paused_handlers=frozenset({"add"})))
     hold(one)
     old = one.offer("add", 1, 2, lease=LEASE)
     new = one.offer("add", 1, 2, lease=LEASE + 1)
@@ -117,8 +119,8 @@ def test_a_new_lease_immediately_returns_paused_tasks_of_the_old_one(desk: Make)
     assert [one.outcome(seq).status for seq in (new, free)] == [Status.DONE] * 2
 
 
-def test_return_or_interrupt_returns_queued_tasks_and_cancels_running_ones(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_return_or_interrupt_returns_queued_tasks_and_cancels_running_ones(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     running = begin(one, "wait_for", tmp_path, "started", lease=0)
     waiting = one.offer_many("wait_for", [(str(tmp_path / "go"), str(tmp_path / f"n{n}")) for n in range(40)])
     one.executor.return_or_interrupt([running, *waiting, 999_999], kill_after_s=5.0)
@@ -130,8 +132,8 @@ def test_return_or_interrupt_returns_queued_tasks_and_cancels_running_ones(desk:
 
 
 @pytest.mark.parametrize("handler", ["add", "nothing"])
-def test_return_or_interrupt_recalls_tasks_from_a_batch(desk: Make, tmp_path: Path, handler: str) -> None:
-    one = desk()
+def test_return_or_interrupt_recalls_tasks_from_a_batch(make_harness: Make, tmp_path: Path, handler: str) -> None:
+    one = make_harness()
     calls = [(1, 2)] * 2_000 if handler == "add" else [()] * 2_000
     for seq in one.offer_many(handler, calls):
         one.outcome(seq)
@@ -149,8 +151,8 @@ def test_return_or_interrupt_recalls_tasks_from_a_batch(desk: Make, tmp_path: Pa
     assert Status.RETURNED in statuses
 
 
-def test_return_or_interrupt_kills_a_task_that_ignores_cancellation(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_return_or_interrupt_kills_a_task_that_ignores_cancellation(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
     await_file(tmp_path / "started")
     one.executor.return_or_interrupt([seq], kill_after_s=0.1)
@@ -161,16 +163,16 @@ def form_of(handler: str) -> Form:
     return Form.LOOP if handler == "deaf_coroutine" else Form.THREADS
 
 
-def runner_of(one: Desk, form: Form) -> int:
+def runner_of(one: ExecutorHarness, form: Form) -> int:
     (pid,) = [each.pid for each in one.executor.statistics().runners if each.form is form]
     return pid
 
 
 @pytest.mark.parametrize("handler", ["deaf_thread", "deaf_coroutine"])
 def test_an_abandoned_leased_task_is_reported_only_when_its_worker_is_gone(
-    desk: Make, tmp_path: Path, handler: str
+    make_harness: Make, tmp_path: Path, handler: str
 ) -> None:
-    one = desk()
+    one = make_harness()
     hold(one)
     neighbour = "wait_in_thread" if form_of(handler) is Form.THREADS else "wait_in_loop"
     free = begin(one, neighbour, tmp_path, "free", lease=0)
@@ -192,8 +194,10 @@ def test_an_abandoned_leased_task_is_reported_only_when_its_worker_is_gone(
 
 
 @pytest.mark.parametrize("handler", ["deaf_thread", "deaf_coroutine"])
-def test_an_abandoned_leased_task_is_reported_when_it_finally_stops(desk: Make, tmp_path: Path, handler: str) -> None:
-    one = desk()
+def test_an_abandoned_leased_task_is_reported_when_it_finally_stops(
+    make_harness: Make, tmp_path: Path, handler: str
+) -> None:
+    one = make_harness()
     hold(one)
     neighbour = "wait_in_thread" if form_of(handler) is Form.THREADS else "wait_in_loop"
     free = begin(one, neighbour, tmp_path, "free", lease=0)
@@ -211,8 +215,8 @@ def test_an_abandoned_leased_task_is_reported_when_it_finally_stops(desk: Make, 
     assert one.outcome(free).status is Status.DONE
 
 
-def test_stop_reports_withheld_outcomes(desk: Make, tmp_path: Path) -> None:
-    one = desk()
+def test_stop_reports_withheld_outcomes(make_harness: Make, tmp_path: Path) -> None:
+    one = make_harness()
     hold(one)
     begin(one, "wait_in_thread", tmp_path, "free", lease=0)
     seq = one.offer("deaf_thread", str(tmp_path / "never"), lease=LEASE)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Status
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that, is_alive, kill
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
 
@@ -76,26 +76,28 @@ def starts_programs(folder):
 
 
 @pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Desk]:
+def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ExecutorHarness]:
     (tmp_path / "handlers_like_scripts.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(str(tmp_path))
-    made = Desk(["handlers_like_scripts"])
+    made = ExecutorHarness(["handlers_like_scripts"])
     yield made
     made.executor.stop(0.0)
 
 
 @pytest.mark.slow
-def test_module_globals_stay_safe_when_a_blocking_handler_runs_concurrently(desk: Desk) -> None:
+def test_module_globals_stay_safe_when_a_blocking_handler_runs_concurrently(harness: ExecutorHarness) -> None:
     """After 50 runs the handler is known to be I/O-bound, so many of its tasks run concurrently."""
-    assert [desk.value("tenant", number) for number in range(60)] == list(range(60))
-    seqs = desk.offer_many("tenant", [(number,) for number in range(500)])
-    assert [desk.outcome(seq).result for seq in seqs] == [desk.run("tenant", number).result for number in range(500)]
-    assert Form.IO_PROCESS in {runner.form for runner in desk.executor.statistics().runners}
+    assert [harness.value("tenant", number) for number in range(60)] == list(range(60))
+    seqs = harness.offer_many("tenant", [(number,) for number in range(500)])
+    assert [harness.outcome(seq).result for seq in seqs] == [
+        harness.run("tenant", number).result for number in range(500)
+    ]
+    assert Form.IO_PROCESS in {runner.form for runner in harness.executor.statistics().runners}
 
 
 @pytest.mark.parametrize("attempt", [1, 3])  # the third runs alone in a process
-def test_coroutines_and_their_start_hook_share_a_loop(desk: Desk, attempt: int) -> None:
-    assert [desk.value("uses_what_the_hook_opened", attempt=attempt) for _ in range(3)] == [True] * 3
+def test_coroutines_and_their_start_hook_share_a_loop(harness: ExecutorHarness, attempt: int) -> None:
+    assert [harness.value("uses_what_the_hook_opened", attempt=attempt) for _ in range(3)] == [True] * 3
 
 
 @pytest.mark.parametrize(
@@ -108,8 +110,8 @@ def test_coroutines_and_their_start_hook_share_a_loop(desk: Desk, attempt: int) 
         ("UnicodeError", "?"),
     ],
 )
-def test_any_exception_is_reported_with_its_type_and_message(desk: Desk, name: str, words: str) -> None:
-    outcome = desk.run("raises", name)
+def test_any_exception_is_reported_with_its_type_and_message(harness: ExecutorHarness, name: str, words: str) -> None:
+    outcome = harness.run("raises", name)
     assert outcome.status is Status.FAILED
     assert (outcome.error or "").startswith(f"{name}: ")
     assert words in (outcome.error or "")
@@ -121,18 +123,20 @@ def pids(folder: Path) -> list[int]:
     return [int(file.stem) for file in folder.glob("*.pid")]
 
 
-def test_a_pool_that_outlives_its_time_limit_ends_with_the_handler(desk: Desk, tmp_path: Path) -> None:
+def test_a_pool_that_outlives_its_time_limit_ends_with_the_handler(harness: ExecutorHarness, tmp_path: Path) -> None:
     folder = tmp_path / "pool"
     folder.mkdir()
-    assert desk.run("has_a_pool", str(folder)).status is Status.TIMED_OUT
+    assert harness.run("has_a_pool", str(folder)).status is Status.TIMED_OUT
     assert pids(folder)
     await_that(lambda: not any(map(is_alive, pids(folder))), "processes of the pool run on")
 
 
-def test_subprocesses_die_with_the_worker_unless_they_have_their_own_session(desk: Desk, tmp_path: Path) -> None:
+def test_subprocesses_die_with_the_worker_unless_they_have_their_own_session(
+    harness: ExecutorHarness, tmp_path: Path
+) -> None:
     folder = tmp_path / "programs"
     folder.mkdir()
-    assert desk.run("starts_programs", str(folder)).status is Status.DIED
+    assert harness.run("starts_programs", str(folder)).status is Status.DIED
     await_file(folder / "independent")
     await_that(lambda: not any(map(is_alive, pids(folder))), "a program runs on")
     independent = int((folder / "independent").read_text())

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Guarantee, Source, SourceState, Status
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.integration
 
@@ -40,17 +40,17 @@ class Shop:
     def __init__(self, folder: Path, texts: dict[str, str], guarantee: Guarantee) -> None:
         self.folder = folder
         sources = [self.source(name, "1", text) for name, text in texts.items()]
-        self.desk = Desk((), sources=sources, guarantee=guarantee)
+        self.harness = ExecutorHarness((), sources=sources, guarantee=guarantee)
 
     def source(self, name: str, version: str, text: str) -> Source:
         (self.folder / f"{name}{version}.py").write_text(text)
         return Source(name=name, parts=(f"{name}{version}",), version=version)
 
     def load(self, name: str, version: str, text: str) -> None:
-        self.desk.executor.load(self.source(name, version, text))
+        self.harness.executor.load(self.source(name, version, text))
 
     def state(self, name: str) -> tuple[str, SourceState, str]:
-        (found,) = [each for each in self.desk.executor.sources() if each.source.name == name]
+        (found,) = [each for each in self.harness.executor.sources() if each.source.name == name]
         return found.source.version, found.state, found.why
 
 
@@ -61,15 +61,15 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[.
 
         def make(guarantee: Guarantee = Guarantee.AT_LEAST_ONCE, **texts: str) -> Shop:
             made = Shop(tmp_path, texts, guarantee)
-            stack.callback(made.desk.executor.stop, 0.0)
+            stack.callback(made.harness.executor.stop, 0.0)
             return made
 
         yield make
 
 
 def test_each_source_has_its_own_workers_and_modules(shop: Callable[..., Shop]) -> None:
-    desk = shop(one=WHERE.format(name="first"), two=WHERE.format(name="second")).desk
-    (one_pid, one), (two_pid, two) = desk.value("first"), desk.value("second")
+    harness = shop(one=WHERE.format(name="first"), two=WHERE.format(name="second")).harness
+    (one_pid, one), (two_pid, two) = harness.value("first"), harness.value("second")
     assert (one, two) == (["one1"], ["two1"])
     assert one_pid != two_pid
 
@@ -79,8 +79,8 @@ def test_a_task_name_never_causes_an_import(shop: Callable[..., Shop]) -> None:
     trace = made.folder / "imported"
     (made.folder / "stranger.py").write_text(f"open({str(trace)!r}, 'w').close()\ndef run(): ...")
     for name in ("stranger", "stranger.run", "stranger:run", "one1:os.getpid", "os:getpid"):
-        assert made.desk.run(name).status is Status.UNKNOWN_HANDLER
-    assert made.desk.run("first").status is Status.DONE
+        assert made.harness.run(name).status is Status.UNKNOWN_HANDLER
+    assert made.harness.run("first").status is Status.DONE
     assert not trace.exists()
 
 
@@ -88,8 +88,8 @@ def test_a_source_that_cannot_be_loaded_does_not_stop_the_others(
     shop: Callable[..., Shop], caplog: pytest.LogCaptureFixture
 ) -> None:
     made = shop(one="import nothing_of_this_name", two=WHERE.format(name="second"))
-    assert made.desk.run("second").status is Status.DONE
-    assert made.desk.run("first").status is Status.UNKNOWN_HANDLER
+    assert made.harness.run("second").status is Status.DONE
+    assert made.harness.run("first").status is Status.UNKNOWN_HANDLER
     _, state, why = made.state("one")
     assert state is SourceState.FAILED
     assert "handler module 'one1' cannot be loaded: ModuleNotFoundError" in why
@@ -98,25 +98,25 @@ def test_a_source_that_cannot_be_loaded_does_not_stop_the_others(
 
 def test_a_reload_under_load_runs_every_task_exactly_once(shop: Callable[..., Shop], tmp_path: Path) -> None:
     made = shop(one=STAMP.format(version="1", then="pass"))
-    desk, effects, held = made.desk, tmp_path / "effects", tmp_path / "held"
-    old = desk.offer("hold", str(held))
+    harness, effects, held = made.harness, tmp_path / "effects", tmp_path / "held"
+    old = harness.offer("hold", str(held))
     await_file(held)
     sent: list[int] = []
 
     def send_until(holds: Callable[[], bool]) -> None:
         while not holds():
-            sent.extend(desk.offer_many("stamp", [(str(effects), len(sent) + at) for at in range(10)]))
-            desk.until(lambda: len(desk.outcomes) > len(sent) - 200, "it does not keep up")
+            sent.extend(harness.offer_many("stamp", [(str(effects), len(sent) + at) for at in range(10)]))
+            harness.until(lambda: len(harness.outcomes) > len(sent) - 200, "it does not keep up")
 
     send_until(lambda: len(sent) >= 500)
     for version in ("2", "3", "4"):
         made.load("one", version, STAMP.format(version=version, then="pass"))
         send_until(lambda version=version: made.state("one")[0] == version)  # type: ignore[misc]
         send_until(lambda: len(sent) % 500 == 0)
-    desk.until(lambda: len(desk.outcomes) == len(sent), "not all ended")
+    harness.until(lambda: len(harness.outcomes) == len(sent), "not all ended")
     held.unlink()
-    desk.outcome(old)
-    assert {one.status for one in desk.outcomes.values()} == {Status.DONE}
+    harness.outcome(old)
+    assert {one.status for one in harness.outcomes.values()} == {Status.DONE}
     rows = [line.split() for line in effects.read_text().splitlines()]
     assert sorted(int(number) for number, _ in rows) == list(range(len(sent)))
     assert {version for _, version in rows} == {"1", "2", "3", "4"}
@@ -145,21 +145,21 @@ def test_a_broken_version_is_refused_with_its_reason_and_the_old_one_goes_on(
     made.load("one", "2", text)
     statuses = []
     while not made.state("one")[2]:
-        statuses.append(made.desk.run("stamp", effects, 0).status)
+        statuses.append(made.harness.run("stamp", effects, 0).status)
     version, state, told = made.state("one")
     assert (version, state) == ("1", SourceState.READY)
     assert why in told
     assert statuses.count(Status.FAILED) == failed
-    assert made.desk.run("stamp", effects, 0).status is Status.DONE
+    assert made.harness.run("stamp", effects, 0).status is Status.DONE
 
 
 def test_an_unloaded_source_has_no_handlers_until_it_is_loaded_again(shop: Callable[..., Shop]) -> None:
     made = shop(one=WHERE.format(name="first"), two=WHERE.format(name="second"))
-    assert made.desk.executor.unload("two")
-    assert made.desk.run("second").status is Status.UNKNOWN_HANDLER
-    assert made.desk.run("first").status is Status.DONE
+    assert made.harness.executor.unload("two")
+    assert made.harness.run("second").status is Status.UNKNOWN_HANDLER
+    assert made.harness.run("first").status is Status.DONE
     made.load("two", "1", WHERE.format(name="second"))
-    await_that(lambda: made.desk.run("second").status is Status.DONE, "it did not come back")
+    await_that(lambda: made.harness.run("second").status is Status.DONE, "it did not come back")
 
 
 def test_a_version_that_cannot_keep_the_promised_guarantee_is_refused(shop: Callable[..., Shop]) -> None:

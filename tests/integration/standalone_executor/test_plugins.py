@@ -19,14 +19,14 @@ from quorate.executor import Source, Status
 from quorate.executor.errors import PluginRefused
 from quorate.executor.handlers.source import PATH
 from quorate.executor.plugins.plugin_directory import PluginDirectory
-from tests.integration.standalone_executor.executor_desk import Desk, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
 
 pytestmark = pytest.mark.integration
 
 TEXT = "from quorate.executor import handler\n@handler\ndef {name}(): return {value}\n"
 
 
-class Yard:
+class PluginSetup:
     """A plugin directory, and an executor that watches it."""
 
     def __init__(self, folder: Path) -> None:
@@ -36,18 +36,18 @@ class Yard:
         self.deaths: list[BaseException] = []
 
     def open(self, key: Path | None = None) -> PluginDirectory:
-        self.desk = Desk((), start=False)
+        self.harness = ExecutorHarness((), start=False)
         self.plugins = PluginDirectory(
             self.folder,
             self._store,
-            load=self.desk.executor.load,
-            unload=self.desk.executor.unload,
+            load=self.harness.executor.load,
+            unload=self.harness.executor.unload,
             failed=self.deaths.append,
             key=key,
         )
         self.plugins.load_all()
-        self.desk.executor.start()
-        self.stack.callback(self.desk.executor.stop, 0.0)
+        self.harness.executor.start()
+        self.stack.callback(self.harness.executor.stop, 0.0)
         self.plugins.start()
         self.stack.callback(self.plugins.stop)
         return self.plugins
@@ -69,15 +69,17 @@ class Yard:
 
     def await_value(self, name: str, value: object) -> None:
         def is_so() -> bool:
-            outcome = self.desk.run(name)
-            return outcome.status is Status.DONE and self.desk.value(name) == value
+            outcome = self.harness.run(name)
+            return outcome.status is Status.DONE and self.harness.value(name) == value
 
-        await_that(is_so, f"{name} does not answer {value!r}: {self.plugins.refused}, {self.desk.executor.sources()}")
+        await_that(
+            is_so, f"{name} does not answer {value!r}: {self.plugins.refused}, {self.harness.executor.sources()}"
+        )
 
 
 @pytest.fixture
-def yard(tmp_path: Path) -> Iterator[Yard]:
-    made = Yard(tmp_path)
+def plugin_setup(tmp_path: Path) -> Iterator[PluginSetup]:
+    made = PluginSetup(tmp_path)
     with made.stack:
         yield made
     assert made.deaths == []
@@ -94,63 +96,72 @@ def wheel(name: str, text: str, metadata: str = "", points: str = "") -> dict[st
     }
 
 
-def test_packages_zips_and_wheels_are_loaded_and_follow_their_files(yard: Yard) -> None:
-    yard.write("alone", 1)
-    (yard.folder / "folder").mkdir()
-    (yard.folder / "folder" / "__init__.py").write_text("from folder import inner")
-    (yard.folder / "folder" / "inner.py").write_text(TEXT.format(name="from_folder", value=2))
-    yard.pack("packed.zip", {"packed/__init__.py": TEXT.format(name="from_zip", value=3)})
+def test_packages_zips_and_wheels_are_loaded_and_follow_their_files(plugin_setup: PluginSetup) -> None:
+    plugin_setup.write("alone", 1)
+    (plugin_setup.folder / "folder").mkdir()
+    (plugin_setup.folder / "folder" / "__init__.py").write_text("from folder import inner")
+    (plugin_setup.folder / "folder" / "inner.py").write_text(TEXT.format(name="from_folder", value=2))
+    plugin_setup.pack("packed.zip", {"packed/__init__.py": TEXT.format(name="from_zip", value=3)})
     points = "[quorate.handlers]\nany = built.work\n"
     parts = wheel("built", "", points=points) | {"built/work.py": TEXT.format(name="from_wheel", value=4)}
-    yard.pack("built-1-py3-none-any.whl", parts)
-    yard.open()
-    assert [yard.desk.value(name) for name in ("alone", "from_folder", "from_zip", "from_wheel")] == [1, 2, 3, 4]
-    yard.write("alone", 10)
-    yard.write("later", 5)
-    shutil.rmtree(yard.folder / "folder")
-    yard.await_value("alone", 10)
-    yard.await_value("later", 5)
-    await_that(lambda: yard.desk.run("from_folder").status is Status.UNKNOWN_HANDLER, "it is still there")
+    plugin_setup.pack("built-1-py3-none-any.whl", parts)
+    plugin_setup.open()
+    assert [plugin_setup.harness.value(name) for name in ("alone", "from_folder", "from_zip", "from_wheel")] == [
+        1,
+        2,
+        3,
+        4,
+    ]
+    plugin_setup.write("alone", 10)
+    plugin_setup.write("later", 5)
+    shutil.rmtree(plugin_setup.folder / "folder")
+    plugin_setup.await_value("alone", 10)
+    plugin_setup.await_value("later", 5)
+    await_that(lambda: plugin_setup.harness.run("from_folder").status is Status.UNKNOWN_HANDLER, "it is still there")
 
 
-def test_each_plugin_gets_its_own_dependencies_offline(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_plugin_gets_its_own_dependencies_offline(
+    plugin_setup: PluginSetup, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     for version in (1, 2):
         parts = {
             name.replace("-1.", f"-{version}."): text.replace("Version: 1\n", f"Version: {version}\n")
             for name, text in wheel("needed", f"value = {version}").items()
         }
-        yard.pack(f"needed-{version}-py3-none-any.whl", parts, where=yard.folder / "wheels")
+        plugin_setup.pack(f"needed-{version}-py3-none-any.whl", parts, where=plugin_setup.folder / "wheels")
     text = "import needed\n" + TEXT.format(name="packed", value="needed.value")
-    yard.pack("packed.zip", {"packed.py": text, "requirements.txt": "needed==1"})
+    plugin_setup.pack("packed.zip", {"packed.py": text, "requirements.txt": "needed==1"})
     metadata = "Requires-Dist: needed (>=2)\nRequires-Dist: quorate\nRequires-Dist: nothing ; extra == 'more'\n"
     parts = wheel("built", "import needed\n" + TEXT.format(name="built", value="needed.value"), metadata)
-    yard.pack("built-1-py3-none-any.whl", parts)
-    yard.open()
-    assert yard.plugins.refused == {}
-    assert [yard.desk.value(name) for name in ("packed", "built")] == [1, 2]
+    plugin_setup.pack("built-1-py3-none-any.whl", parts)
+    plugin_setup.open()
+    assert plugin_setup.plugins.refused == {}
+    assert [plugin_setup.harness.value(name) for name in ("packed", "built")] == [1, 2]
 
 
-def test_a_world_writable_plugin_is_refused_until_fixed(yard: Yard) -> None:
-    path = yard.write("open", 1)
+def test_a_world_writable_plugin_is_refused_until_fixed(plugin_setup: PluginSetup) -> None:
+    path = plugin_setup.write("open", 1)
     path.chmod(0o666)
-    (yard.folder / "linked.py").symlink_to(path)
-    yard.open()
-    assert f"{path} is world-writable; run chmod o-w" in yard.plugins.refused["open"]
-    assert "is a symbolic link" in yard.plugins.refused["linked"]
-    assert yard.desk.run("open").status is Status.UNKNOWN_HANDLER
+    (plugin_setup.folder / "linked.py").symlink_to(path)
+    plugin_setup.open()
+    assert f"{path} is world-writable; run chmod o-w" in plugin_setup.plugins.refused["open"]
+    assert "is a symbolic link" in plugin_setup.plugins.refused["linked"]
+    assert plugin_setup.harness.run("open").status is Status.UNKNOWN_HANDLER
     path.chmod(0o644)
-    yard.await_value("open", 1)
+    plugin_setup.await_value("open", 1)
 
 
 @pytest.mark.parametrize("spoil", [lambda path: os.chown(path, 12345, -1), lambda path: path.parent.chmod(0o777)])
-def test_a_foreign_owner_or_a_world_writable_directory_is_refused(yard: Yard, spoil: Callable[[Path], None]) -> None:
+def test_a_foreign_owner_or_a_world_writable_directory_is_refused(
+    plugin_setup: PluginSetup, spoil: Callable[[Path], None]
+) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root can give files away")
-    spoil(yard.write("strange", 1))
-    yard.open()
-    assert list(yard.plugins.refused) == ["strange"]
-    assert yard.desk.run("strange").status is Status.UNKNOWN_HANDLER
+    spoil(plugin_setup.write("strange", 1))
+    plugin_setup.open()
+    assert list(plugin_setup.plugins.refused) == ["strange"]
+    assert plugin_setup.harness.run("strange").status is Status.UNKNOWN_HANDLER
 
 
 def public_key(private: Ed25519PrivateKey, folder: Path) -> Path:
@@ -159,16 +170,16 @@ def public_key(private: Ed25519PrivateKey, folder: Path) -> Path:
     return path
 
 
-def test_with_a_key_only_signed_plugins_are_loaded(yard: Yard, tmp_path: Path) -> None:
+def test_with_a_key_only_signed_plugins_are_loaded(plugin_setup: PluginSetup, tmp_path: Path) -> None:
     private = Ed25519PrivateKey.generate()
     for name in ("good", "forged", "bare"):
-        path = yard.write(name, 1)
+        path = plugin_setup.write(name, 1)
         signer = {"good": private, "forged": Ed25519PrivateKey.generate()}.get(name)
         if signer is not None:
             path.with_name(f"{name}.py.sig").write_bytes(signer.sign(path.read_bytes()))
-    yard.open(public_key(private, tmp_path))
-    assert yard.desk.value("good") == 1
-    assert sorted(yard.plugins.refused) == ["bare", "forged"]
+    plugin_setup.open(public_key(private, tmp_path))
+    assert plugin_setup.harness.value("good") == 1
+    assert sorted(plugin_setup.plugins.refused) == ["bare", "forged"]
 
 
 def test_a_plugin_cannot_be_swapped_between_verification_and_loading(tmp_path: Path) -> None:
@@ -207,17 +218,19 @@ def test_a_plugin_cannot_be_swapped_between_verification_and_loading(tmp_path: P
     assert [(place / "thumbs.py").read_bytes() for place in places] == [signed]
 
 
-def test_with_a_key_local_wheels_are_not_installed(yard: Yard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_with_a_key_local_wheels_are_not_installed(
+    plugin_setup: PluginSetup, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     private = Ed25519PrivateKey.generate()
-    yard.pack("needed-1-py3-none-any.whl", wheel("needed", "value = 1"), where=yard.folder / "wheels")
+    plugin_setup.pack("needed-1-py3-none-any.whl", wheel("needed", "value = 1"), where=plugin_setup.folder / "wheels")
     text = TEXT.format(name="needy", value=1)
-    path = yard.pack("needy.zip", {"needy.py": text, "requirements.txt": "needed"})
+    path = plugin_setup.pack("needy.zip", {"needy.py": text, "requirements.txt": "needed"})
     path.with_name("needy.zip.sig").write_bytes(private.sign(path.read_bytes()))
-    (yard.folder / "sound.py").write_text(TEXT.format(name="sound", value=1))
-    (yard.folder / "sound.py.sig").write_bytes(private.sign((yard.folder / "sound.py").read_bytes()))
-    yard.open(public_key(private, tmp_path))
-    assert "cannot be installed" in yard.plugins.refused["needy"]
+    (plugin_setup.folder / "sound.py").write_text(TEXT.format(name="sound", value=1))
+    (plugin_setup.folder / "sound.py.sig").write_bytes(private.sign((plugin_setup.folder / "sound.py").read_bytes()))
+    plugin_setup.open(public_key(private, tmp_path))
+    assert "cannot be installed" in plugin_setup.plugins.refused["needy"]
 
 
 def test_a_missing_plugin_directory_is_refused(tmp_path: Path) -> None:

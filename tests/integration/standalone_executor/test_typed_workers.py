@@ -7,7 +7,7 @@ import pytest
 from quorate import Executor, TaskFailed
 from quorate.executor import Status
 from quorate.executor.rpc import RemoteWorker
-from tests.integration.standalone_executor.executor_desk import Desk, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
 from tests.integration.standalone_executor.typed_handlers import Bill, Order, typed_bill, typed_json, typed_ship
 
 pytestmark = pytest.mark.integration
@@ -32,13 +32,13 @@ def test_an_executor_converts_the_arguments_of_submitted_functions(modules: tupl
 
 
 def test_a_remote_worker_converts_the_arguments_of_its_tasks() -> None:
-    desk = Desk(())
+    harness = ExecutorHarness(())
     try:
-        with RemoteWorker(f"127.0.0.1:{desk.executor.listen('127.0.0.1:0')}", [HANDLERS], slots=1):
-            await_that(lambda: "typed_ship" in desk.executor.handlers, "the worker did not connect", 60)
-            assert desk.value("typed_ship", Order(7)) == repr(Order(7))
-            assert desk.value("typed_ship", {"number": 7}) == "{'number': 7}"
-            misfit = desk.run("typed_ship", Bill(orders=[]))
+        with RemoteWorker(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", [HANDLERS], slots=1):
+            await_that(lambda: "typed_ship" in harness.executor.handlers, "the worker did not connect", 60)
+            assert harness.value("typed_ship", Order(7)) == repr(Order(7))
+            assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
+            misfit = harness.run("typed_ship", Bill(orders=[]))
             assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, True)
     finally:
-        desk.executor.stop(0.0)
+        harness.executor.stop(0.0)

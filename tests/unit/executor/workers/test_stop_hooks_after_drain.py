@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Status, owner_thread
-from tests.integration.standalone_executor.executor_desk import Desk, await_file, await_that
+from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.unit
 
@@ -30,10 +30,10 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
     (tmp_path / "hanging_hook.py").write_text(MODULE)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(owner_thread, "HOOKS_S", 3600.0)
-    desk = Desk(["hanging_hook"])
-    owner, call = desk.executor._owner, desk.executor._intake.call
+    harness = ExecutorHarness(["hanging_hook"])
+    owner, call = harness.executor._owner, harness.executor._intake.call
     try:
-        seq = desk.offer("wait_for", str(tmp_path / "go"), str(tmp_path / "started"))
+        seq = harness.offer("wait_for", str(tmp_path / "go"), str(tmp_path / "started"))
         await_file(tmp_path / "started")
         (runner,) = call(lambda: [one for one in owner.supervisor.runners.values() if one.running()])
         began_s = time.monotonic()
@@ -41,7 +41,7 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
         await_that(lambda: runner.busy_s > began_s, "a tick has seen the task")
 
         (tmp_path / "go").touch()
-        assert desk.outcome(seq).status is Status.DONE
+        assert harness.outcome(seq).status is Status.DONE
         call(lambda: owner._tick(time.monotonic()))
         assert runner.killed is None
 
@@ -51,4 +51,4 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
         for each in call(lambda: list(owner.supervisor.runners.values())):
             call(each.end)
-        desk.executor.stop(0.0)
+        harness.executor.stop(0.0)
