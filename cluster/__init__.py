@@ -66,7 +66,7 @@ __all__ = [
     "new_task",
 ]
 
-_LATE = {
+_LAZY_IMPORTS = {
     "AsyncClient": "quorate.cluster.client.async_client",
     "AsyncTaskGroup": "quorate.cluster.client.handles",
     "AsyncTaskHandle": "quorate.cluster.client.handles",
@@ -82,9 +82,9 @@ _LATE = {
 
 def __getattr__(name: str) -> Any:
     """Import a public name on first use (PEP 562)."""
-    if name not in _LATE:
+    if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(_LATE[name]), name)
+    found = globals()[name] = getattr(import_module(_LAZY_IMPORTS[name]), name)
     return found
 
 

@@ -14,12 +14,12 @@ def hear_of_broken_threads(failed: Callable[[BaseException], None]) -> None:
     Otherwise a process whose server thread has died would look alive but answer no requests.
     """
 
-    def hear(broken: threading.ExceptHookArgs) -> None:
-        threading.__excepthook__(broken)
-        if broken.exc_value is not None and not isinstance(broken.exc_value, SystemExit):
-            failed(broken.exc_value)
+    def hook(args: threading.ExceptHookArgs) -> None:
+        threading.__excepthook__(args)
+        if args.exc_value is not None and not isinstance(args.exc_value, SystemExit):
+            failed(args.exc_value)
 
-    threading.excepthook = hear
+    threading.excepthook = hook
 
 
 class WatchedThread:
@@ -28,7 +28,7 @@ class WatchedThread:
     def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
         self._run, self._failed = run, failed
         self.stopping = threading.Event()
-        self._thread = threading.Thread(target=self._watched, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._run_and_report, name=name, daemon=True)
         self.start = self._thread.start
         self.is_alive = self._thread.is_alive
 
@@ -37,7 +37,7 @@ class WatchedThread:
         if self._thread.is_alive():
             self._thread.join(timeout_s)
 
-    def _watched(self) -> None:
+    def _run_and_report(self) -> None:
         try:
             self._run()
         except BaseException as error:

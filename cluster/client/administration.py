@@ -44,7 +44,7 @@ Cursor = TypeVar("Cursor", str, int)
 class Administration(ABC):
     """Base class of `Client`, which provides the conversation and runs its steps."""
 
-    _talk: OperatorConversation
+    _conversation: OperatorConversation
     _timeout_s: float
 
     @abstractmethod
@@ -56,7 +56,7 @@ class Administration(ABC):
         Returns:
             One `NodeView` per node. Nodes that do not respond are omitted.
         """
-        return self._run(self._talk.ask_each("View"))
+        return self._run(self._conversation.ask_each("View"))
 
     def machines(self) -> list[MachineView]:
         """Return each node's report on its host: disk, memory, limits, clock and Kafka access.
@@ -65,7 +65,7 @@ class Administration(ABC):
             One `MachineView` per node, with the clocks adjusted to the same instant so that they can be compared. Nodes
             that do not respond are omitted.
         """
-        return self._run(self._talk.machines())
+        return self._run(self._conversation.machines())
 
     def members(self) -> list[MemberView]:
         """Return the voting and non-voting nodes of the Raft group.
@@ -73,7 +73,7 @@ class Administration(ABC):
         Returns:
             One `MemberView` per node, as the first responding node sees it.
         """
-        return self._run(self._talk.ask("Members", self._timeout_s))
+        return self._run(self._conversation.ask("Members", self._timeout_s))
 
     def add_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Add a voting member to the Raft group. The call is safe to repeat.
@@ -88,7 +88,7 @@ class Administration(ABC):
         Raises:
             Refused: The address is invalid.
         """
-        return self._run(self._talk.ask("AddMember", self._or_default(timeout_s), node=node))
+        return self._run(self._conversation.ask("AddMember", self._or_default(timeout_s), node=node))
 
     def remove_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Remove a voting member from the Raft group. The call is safe to repeat.
@@ -103,7 +103,7 @@ class Administration(ABC):
         Raises:
             Refused: The address is invalid, or the node is the last member.
         """
-        return self._run(self._talk.ask("RemoveMember", self._or_default(timeout_s), node=node))
+        return self._run(self._conversation.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
     def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
         """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
@@ -120,7 +120,7 @@ class Administration(ABC):
         Raises:
             Refused: The leader or the responding node has not been upgraded, or the upgraded voters are not a quorum.
         """
-        return self._run(self._talk.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
+        return self._run(self._conversation.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
 
     def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
         """Close a dead member's session, so that its tasks are taken over without waiting for its lease.
@@ -135,7 +135,7 @@ class Administration(ABC):
         Raises:
             Refused: The session belongs to another node, or the node may still be running.
         """
-        self._run(self._talk.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
+        self._run(self._conversation.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
 
     def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
         """Return each node's lanes and runners, and the cluster's backlog.
@@ -146,7 +146,7 @@ class Administration(ABC):
         Returns:
             One `LanesView` per node. Nodes that do not respond are omitted.
         """
-        return self._run(self._talk.ask_each("Lanes", with_reasons=with_reasons))
+        return self._run(self._conversation.ask_each("Lanes", with_reasons=with_reasons))
 
     def runs(self, *, after_ms: int = 0) -> list[RunsView]:
         """Return each node's run statistics, per handler and for the last hour.
@@ -157,7 +157,7 @@ class Administration(ABC):
         Returns:
             One `RunsView` per node. Nodes that do not respond are omitted.
         """
-        return self._run(self._talk.ask_each("Runs", after_ms=after_ms))
+        return self._run(self._conversation.ask_each("Runs", after_ms=after_ms))
 
     def labels(self) -> list[LabelView]:
         """Return the measured cost of each handler and kind.
@@ -165,7 +165,7 @@ class Administration(ABC):
         Returns:
             One `LabelView` per handler, kind and measuring node.
         """
-        return self._run(self._talk.ask("Labels", self._timeout_s))
+        return self._run(self._conversation.ask("Labels", self._timeout_s))
 
     def handlers(self) -> list[HandlersView]:
         """Return each node's handler sources, and the tasks that are waiting for missing handlers.
@@ -173,7 +173,7 @@ class Administration(ABC):
         Returns:
             One `HandlersView` per node. Nodes that do not respond are omitted.
         """
-        return self._run(self._talk.ask_each("Handlers"))
+        return self._run(self._conversation.ask_each("Handlers"))
 
     def reload_handlers(self, name: str = "") -> list[HandlersView]:
         """Reload handler code in new worker processes, without losing, repeating or pausing tasks.
@@ -190,7 +190,7 @@ class Administration(ABC):
         Raises:
             Refused: No responding node has this source.
         """
-        return self._run(self._talk.ask_each("ReloadHandlers", name=name))
+        return self._run(self._conversation.ask_each("ReloadHandlers", name=name))
 
     def rename_handler(self, old: str, new: str, *, who: str | None = None) -> HandlersView:
         """Run the queued and future tasks of a missing handler with another handler.
@@ -209,7 +209,7 @@ class Administration(ABC):
         Raises:
             Refused: The rename is invalid.
         """
-        return self._run(self._talk.rename_handler(old, new, who or caller(), self._timeout_s))
+        return self._run(self._conversation.rename_handler(old, new, who or caller(), self._timeout_s))
 
     def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
         """Remove a rename. Tasks that have already been renamed keep the new name.
@@ -221,7 +221,7 @@ class Administration(ABC):
         Returns:
             The responding node's `HandlersView`.
         """
-        return self._run(self._talk.rename_handler(old, "", who or caller(), self._timeout_s))
+        return self._run(self._conversation.rename_handler(old, "", who or caller(), self._timeout_s))
 
     def free_unique(self, value: str, *, who: str | None = None) -> int:
         """End a deduplication window early, so that the next submit with `unique=value` is a new task.
@@ -236,11 +236,11 @@ class Administration(ABC):
         Raises:
             Refused: That task has not finished. Wait for it or cancel it first.
         """
-        return self._run(self._talk.free_unique(value, who or caller(), self._timeout_s))
+        return self._run(self._conversation.free_unique(value, who or caller(), self._timeout_s))
 
     def limits(self) -> LimitsView:
         """Return the limits, pauses and purges in effect, and the recent changes, as a `LimitsView`."""
-        return self._run(self._talk.ask("Limits", self._timeout_s))
+        return self._run(self._conversation.ask("Limits", self._timeout_s))
 
     def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
         """Set a rate limit, concurrency limit or capacity. It survives restarts until it is cleared.
@@ -337,7 +337,7 @@ class Administration(ABC):
         Returns:
             An `OutputView`, or `None` if no responding node has the output.
         """
-        return self._run(self._talk.output(key))
+        return self._run(self._conversation.output(key))
 
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> Iterator[DeadPage]:
         """List the tasks in the dead-letter queue that have not been retried or discarded.
@@ -354,7 +354,7 @@ class Administration(ABC):
             Refused: The filter is invalid.
         """
         return self._pages(
-            lambda cursor: self._talk.dead(chosen, cursor, with_arguments, self._timeout_s),
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s),
             "",
             lambda page: page.cursor,
         )
@@ -375,7 +375,9 @@ class Administration(ABC):
         """
         wanted = chosen or TaskFilter()
         return self._pages(
-            lambda place: self._talk.history(wanted, place, limit, self._timeout_s), cursor, lambda page: page.cursor
+            lambda position: self._conversation.history(wanted, position, limit, self._timeout_s),
+            cursor,
+            lambda page: page.cursor,
         )
 
     def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
@@ -388,7 +390,7 @@ class Administration(ABC):
         Returns:
             An `ExplainView` with the reasons and the task's runs in the history.
         """
-        return self._run(self._talk.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
+        return self._run(self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
 
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> Iterator[SettledPage]:
         """Retry or discard tasks in the dead-letter queue.
@@ -407,9 +409,9 @@ class Administration(ABC):
         Raises:
             Refused: The verb or filter is invalid.
         """
-        by = who or caller()
+        author = who or caller()
         return self._pages(
-            lambda cursor: self._talk.settle_dead(verb, chosen, cursor, by, self._timeout_s),
+            lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s),
             "",
             lambda page: page.cursor,
         )
@@ -424,7 +426,7 @@ class Administration(ABC):
         Returns:
             A `DelayedPage` with the tasks that are due soonest.
         """
-        return self._run(self._talk.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
+        return self._run(self._conversation.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
 
     def queues(self) -> QueuesView:
         """Count each handler's waiting and running tasks in the whole cluster.
@@ -432,7 +434,7 @@ class Administration(ABC):
         Returns:
             A `QueuesView`, which also has the age of each queue and the reason if it is not moving.
         """
-        return self._run(self._talk.ask("Queues", self._timeout_s))
+        return self._run(self._conversation.ask("Queues", self._timeout_s))
 
     def unfinished(
         self,
@@ -464,7 +466,9 @@ class Administration(ABC):
             Refused: The state or cursor is invalid.
         """
         return self._pages(
-            lambda place: self._talk.unfinished(state, handler, tenant, with_arguments, place, limit, self._timeout_s),
+            lambda position: self._conversation.unfinished(
+                state, handler, tenant, with_arguments, position, limit, self._timeout_s
+            ),
             cursor,
             lambda page: page.cursor,
         )
@@ -481,7 +485,7 @@ class Administration(ABC):
         Returns:
             One `RunNowView` per key. It has an error if the task is neither delayed nor waiting for a retry.
         """
-        return self._run(self._talk.run_now(keys, who or caller(), self._timeout_s))
+        return self._run(self._conversation.run_now(keys, who or caller(), self._timeout_s))
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
         """List the tasks in doubt, whose check could not determine whether their effect happened.
@@ -494,7 +498,9 @@ class Administration(ABC):
             One `DoubtsPage` per request.
         """
         return self._pages(
-            lambda after: self._talk.ask("Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks),
+            lambda after: self._conversation.ask(
+                "Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks
+            ),
             0,
             lambda page: page.next,
         )
@@ -505,7 +511,7 @@ class Administration(ABC):
         Returns:
             An `OvertakenPage` with the latest 1,000, newest first.
         """
-        return self._run(self._talk.ask("Overtaken", self._timeout_s))
+        return self._run(self._conversation.ask("Overtaken", self._timeout_s))
 
     def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:
         """Record an operator's decision about tasks in doubt. The call is safe to repeat.
@@ -521,22 +527,22 @@ class Administration(ABC):
         Raises:
             Refused: The decision is invalid, or a key was never issued.
         """
-        return self._run(self._talk.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
+        return self._run(self._conversation.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
 
     def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
-        return self._run(self._talk.change_limit(verb, subject, value, who or caller(), self._timeout_s))
+        return self._run(self._conversation.change_limit(verb, subject, value, who or caller(), self._timeout_s))
 
     def _or_default(self, timeout_s: float | None) -> float:
         return self._timeout_s if timeout_s is None else timeout_s
 
     def _pages(
-        self, ask: Callable[[Cursor], Steps[Page]], first: Cursor, following: Callable[[Page], Cursor]
+        self, request_page: Callable[[Cursor], Steps[Page]], first: Cursor, next_cursor: Callable[[Page], Cursor]
     ) -> Iterator[Page]:
-        """Yield pages, starting at `first`, until `following` returns an empty cursor."""
+        """Yield pages, starting at `first`, until `next_cursor` returns an empty cursor."""
         cursor = first
         while True:
-            page = self._run(ask(cursor))
+            page = self._run(request_page(cursor))
             yield page
-            cursor = following(page)
+            cursor = next_cursor(page)
             if not cursor:
                 return

@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Unpack, overload
 
 from quorate.cluster.client.administration import DELAYED_SHOWN, Cursor, Page, Value
 from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CALLS_AT_ONCE, KEYS_BLOCK, submit_parts
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.client import P, R
 from quorate.cluster.client.conversation import Ask, Steps
@@ -91,12 +91,12 @@ class AsyncClient:
     ) -> None:
         parsed, self._access = api_access(addresses, token, ca, certificate)
         self._timeout_s = timeout_s
-        self._talk = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
+        self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
         self._transport = self._new_transport()
-        self._talk.clock = self._transport.clock
+        self._conversation.clock = self._transport.clock
         clients.add(self)
         self.schedules = AsyncScheduleCalls(
-            self._talk, self._run, handle=partial(AsyncTaskHandle, self), caller=caller, timeout_s=timeout_s
+            self._conversation, self._run, handle=partial(AsyncTaskHandle, self), caller=caller, timeout_s=timeout_s
         )
 
     def _new_transport(self) -> Transport:
@@ -105,8 +105,8 @@ class AsyncClient:
     def move(self, transport: Transport | None = None) -> Transport:
         """Switch to another transport. For internal use. See `Client.move`."""
         before, self._transport = self._transport, transport or self._new_transport()
-        self._talk.clock = self._transport.clock
-        self._talk.forget_keys()
+        self._conversation.clock = self._transport.clock
+        self._conversation.forget_keys()
         return before
 
     async def __aenter__(self) -> AsyncClient:
@@ -153,16 +153,16 @@ class AsyncClient:
 
     async def submit_call(self, task: NewTask) -> AsyncTaskHandle:
         """Submit a task that was built by `new_task`. See `Client.submit_call`."""
-        with traced_submit([task], lambda: node_attributes(self._talk.last_asked)) as traced:
+        with traced_submit([task], lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = [await self._transport.submit(*traced.tasks)]
             traced.answered(answers)
         (answer,) = accepted(answers)
         return AsyncTaskHandle(self, answer.key, is_new=not answer.was_bound)
 
     async def _send_batch(
-        self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
-        return await self._run(self._talk.submit(tasks, timeout_s, told))
+        return await self._run(self._conversation.submit(tasks, timeout_s, on_keys))
 
     async def submit_many(
         self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
@@ -173,23 +173,23 @@ class AsyncClient:
 
     def group(self, keys: Sequence[int]) -> AsyncTaskGroup:
         """Return an `AsyncTaskGroup` of existing tasks. See `Client.group`."""
-        return AsyncTaskGroup(self, keys, GroupFollower(self._talk, keys), self._run)
+        return AsyncTaskGroup(self, keys, GroupFollower(self._conversation, keys), self._run)
 
     async def submit_tasks(self, tasks: Sequence[NewTask], timeout_s: float | None = None) -> list[Submitted]:
         """Submit prepared tasks and report failures per task. See `Client.submit_tasks`."""
-        with traced_submit(tasks, lambda: node_attributes(self._talk.last_asked)) as traced:
+        with traced_submit(tasks, lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = await self._submit_all(traced.tasks, self._or_default(timeout_s))
             traced.answered(answers)
         return answers
 
     async def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
         deadline = time.monotonic() + timeout_s
-        at_once = asyncio.Semaphore(CALLS_AT_ONCE)
+        semaphore = asyncio.Semaphore(CONCURRENT_CALLS)
 
         async def submit(part: Sequence[NewTask]) -> list[Submitted]:
-            async with at_once:
+            async with semaphore:
                 answers: list[Submitted] = await self._run(
-                    self._talk.submit(part, max(0.0, deadline - time.monotonic()))
+                    self._conversation.submit(part, max(0.0, deadline - time.monotonic()))
                 )
                 return answers
 
@@ -202,7 +202,7 @@ class AsyncClient:
 
     async def reserve(self, count: int, timeout_s: float | None = None) -> list[int]:
         """Reserve task keys. See `Client.reserve`."""
-        return await self._run(self._talk.draw(count, self._or_default(timeout_s)))
+        return await self._run(self._conversation.draw(count, self._or_default(timeout_s)))
 
     async def status(self, key: int) -> TaskStatus:
         """Return a task's current status, without its result. See `Client.status`."""
@@ -210,85 +210,85 @@ class AsyncClient:
 
     async def statuses(self, keys: Sequence[int]) -> list[TaskStatus]:
         """Return the current status of several tasks, without their results. See `Client.statuses`."""
-        return await self._run(self._talk.status(keys, False, self._timeout_s))
+        return await self._run(self._conversation.status(keys, False, self._timeout_s))
 
     async def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not. See `Client.wait`."""
-        await self._run(self._talk.wait(keys, timeout_s))
+        await self._run(self._conversation.wait(keys, timeout_s))
 
     async def cancel(
         self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None
     ) -> list[Cancellation]:
         """Cancel tasks. See `Client.cancel`."""
-        return await self._run(self._talk.cancel(keys, kill, self._or_default(timeout_s)))
+        return await self._run(self._conversation.cancel(keys, kill, self._or_default(timeout_s)))
 
     async def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until a task has finished and return its result. See `Client.result`."""
-        return decode_value(await self._run(self._talk.result(key, timeout_s)))
+        return decode_value(await self._run(self._conversation.result(key, timeout_s)))
 
     async def nodes(self) -> list[NodeView]:
         """Return each node's report on itself and its peers. See `Client.nodes`."""
-        return await self._run(self._talk.ask_each("View"))
+        return await self._run(self._conversation.ask_each("View"))
 
     async def machines(self) -> list[MachineView]:
         """Return each node's report on its host. See `Client.machines`."""
-        return await self._run(self._talk.machines())
+        return await self._run(self._conversation.machines())
 
     async def members(self) -> list[MemberView]:
         """Return the voting and non-voting nodes of the Raft group. See `Client.members`."""
-        return await self._run(self._talk.ask("Members", self._timeout_s))
+        return await self._run(self._conversation.ask("Members", self._timeout_s))
 
     async def add_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Add a voting member to the Raft group. See `Client.add_member`."""
-        return await self._run(self._talk.ask("AddMember", self._or_default(timeout_s), node=node))
+        return await self._run(self._conversation.ask("AddMember", self._or_default(timeout_s), node=node))
 
     async def remove_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Remove a voting member from the Raft group. See `Client.remove_member`."""
-        return await self._run(self._talk.ask("RemoveMember", self._or_default(timeout_s), node=node))
+        return await self._run(self._conversation.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
     async def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
         """Finish a rolling upgrade without waiting for old or absent nodes. See `Client.finish_upgrade`."""
-        return await self._run(self._talk.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
+        return await self._run(self._conversation.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
 
     async def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
         """Close a dead member's session. See `Client.session_ended`."""
-        await self._run(self._talk.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
+        await self._run(self._conversation.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
 
     async def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
         """Return each node's lanes and runners, and the cluster's backlog. See `Client.lanes`."""
-        return await self._run(self._talk.ask_each("Lanes", with_reasons=with_reasons))
+        return await self._run(self._conversation.ask_each("Lanes", with_reasons=with_reasons))
 
     async def runs(self, *, after_ms: int = 0) -> list[RunsView]:
         """Return each node's run statistics, per handler and for the last hour. See `Client.runs`."""
-        return await self._run(self._talk.ask_each("Runs", after_ms=after_ms))
+        return await self._run(self._conversation.ask_each("Runs", after_ms=after_ms))
 
     async def labels(self) -> list[LabelView]:
         """Return the measured cost of each handler and kind. See `Client.labels`."""
-        return await self._run(self._talk.ask("Labels", self._timeout_s))
+        return await self._run(self._conversation.ask("Labels", self._timeout_s))
 
     async def handlers(self) -> list[HandlersView]:
         """Return each node's handler sources and the missing handlers. See `Client.handlers`."""
-        return await self._run(self._talk.ask_each("Handlers"))
+        return await self._run(self._conversation.ask_each("Handlers"))
 
     async def reload_handlers(self, name: str = "") -> list[HandlersView]:
         """Reload handler code in new worker processes. See `Client.reload_handlers`."""
-        return await self._run(self._talk.ask_each("ReloadHandlers", name=name))
+        return await self._run(self._conversation.ask_each("ReloadHandlers", name=name))
 
     async def rename_handler(self, old: str, new: str, *, who: str | None = None) -> HandlersView:
         """Run the queued and future tasks of a missing handler with another handler. See `Client.rename_handler`."""
-        return await self._run(self._talk.rename_handler(old, new, who or caller(), self._timeout_s))
+        return await self._run(self._conversation.rename_handler(old, new, who or caller(), self._timeout_s))
 
     async def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
         """Remove a rename. See `Client.unrename_handler`."""
-        return await self._run(self._talk.rename_handler(old, "", who or caller(), self._timeout_s))
+        return await self._run(self._conversation.rename_handler(old, "", who or caller(), self._timeout_s))
 
     async def free_unique(self, value: str, *, who: str | None = None) -> int:
         """End a deduplication window early. See `Client.free_unique`."""
-        return await self._run(self._talk.free_unique(value, who or caller(), self._timeout_s))
+        return await self._run(self._conversation.free_unique(value, who or caller(), self._timeout_s))
 
     async def limits(self) -> LimitsView:
         """Return the limits, pauses and purges in effect. See `Client.limits`."""
-        return await self._run(self._talk.ask("Limits", self._timeout_s))
+        return await self._run(self._conversation.ask("Limits", self._timeout_s))
 
     async def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
         """Set a rate limit, concurrency limit or capacity. See `Client.set_limit`."""
@@ -312,12 +312,12 @@ class AsyncClient:
 
     async def output(self, key: int) -> OutputView | None:
         """Return the end of a task's printed and logged output. See `Client.output`."""
-        return await self._run(self._talk.output(key))
+        return await self._run(self._conversation.output(key))
 
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> AsyncIterator[DeadPage]:
         """List the dead-letter queue, with `async for`. See `Client.dead`."""
         return self._pages(
-            lambda cursor: self._talk.dead(chosen, cursor, with_arguments, self._timeout_s),
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s),
             "",
             lambda page: page.cursor,
         )
@@ -328,29 +328,33 @@ class AsyncClient:
         """List recently finished runs, with `async for`. See `Client.history`."""
         wanted = chosen or TaskFilter()
         return self._pages(
-            lambda place: self._talk.history(wanted, place, limit, self._timeout_s), cursor, lambda page: page.cursor
+            lambda position: self._conversation.history(wanted, position, limit, self._timeout_s),
+            cursor,
+            lambda page: page.cursor,
         )
 
     async def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
         """Explain a task's state. See `Client.explain`."""
-        return await self._run(self._talk.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
+        return await self._run(
+            self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s)
+        )
 
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> AsyncIterator[SettledPage]:
         """Retry or discard dead tasks, with `async for`. See `Client.settle_dead`."""
-        by = who or caller()
+        author = who or caller()
         return self._pages(
-            lambda cursor: self._talk.settle_dead(verb, chosen, cursor, by, self._timeout_s),
+            lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s),
             "",
             lambda page: page.cursor,
         )
 
     async def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
         """List the tasks that are not due yet. See `Client.delayed`."""
-        return await self._run(self._talk.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
+        return await self._run(self._conversation.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
 
     async def queues(self) -> QueuesView:
         """Count each handler's waiting and running tasks. See `Client.queues`."""
-        return await self._run(self._talk.ask("Queues", self._timeout_s))
+        return await self._run(self._conversation.ask("Queues", self._timeout_s))
 
     def unfinished(
         self,
@@ -364,46 +368,50 @@ class AsyncClient:
     ) -> AsyncIterator[UnfinishedPage]:
         """List the tasks in one state, with `async for`. See `Client.unfinished`."""
         return self._pages(
-            lambda place: self._talk.unfinished(state, handler, tenant, with_arguments, place, limit, self._timeout_s),
+            lambda position: self._conversation.unfinished(
+                state, handler, tenant, with_arguments, position, limit, self._timeout_s
+            ),
             cursor,
             lambda page: page.cursor,
         )
 
     async def run_now(self, keys: Sequence[int], *, who: str | None = None) -> list[RunNowView]:
         """Make delayed tasks and retries due immediately. See `Client.run_now`."""
-        return await self._run(self._talk.run_now(keys, who or caller(), self._timeout_s))
+        return await self._run(self._conversation.run_now(keys, who or caller(), self._timeout_s))
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> AsyncIterator[DoubtsPage]:
         """List the tasks in doubt, with `async for`. See `Client.doubts`."""
         return self._pages(
-            lambda after: self._talk.ask("Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks),
+            lambda after: self._conversation.ask(
+                "Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks
+            ),
             0,
             lambda page: page.next,
         )
 
     async def overtaken(self) -> OvertakenPage:
         """List possible double effects. See `Client.overtaken`."""
-        return await self._run(self._talk.ask("Overtaken", self._timeout_s))
+        return await self._run(self._conversation.ask("Overtaken", self._timeout_s))
 
     async def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:
         """Record a decision about tasks in doubt. See `Client.resolve_doubts`."""
-        return await self._run(self._talk.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
+        return await self._run(self._conversation.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
 
     async def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
-        return await self._run(self._talk.change_limit(verb, subject, value, who or caller(), self._timeout_s))
+        return await self._run(self._conversation.change_limit(verb, subject, value, who or caller(), self._timeout_s))
 
     def _or_default(self, timeout_s: float | None) -> float:
         return self._timeout_s if timeout_s is None else timeout_s
 
     async def _pages(
-        self, ask: Callable[[Cursor], Steps[Page]], first: Cursor, following: Callable[[Page], Cursor]
+        self, request_page: Callable[[Cursor], Steps[Page]], first: Cursor, next_cursor: Callable[[Page], Cursor]
     ) -> AsyncIterator[Page]:
-        """Yield pages, starting at `first`, until `following` returns an empty cursor."""
+        """Yield pages, starting at `first`, until `next_cursor` returns an empty cursor."""
         cursor = first
         while True:
-            page = await self._run(ask(cursor))
+            page = await self._run(request_page(cursor))
             yield page
-            cursor = following(page)
+            cursor = next_cursor(page)
             if not cursor:
                 return
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.task import NewTask
 
-CALLS_AT_ONCE = 3  # per bulk submit: one being built, one in transit and one being answered
+CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
 KEYS_BLOCK = 64  # keys reserved per Raft round trip; leftover keys are never used
 
 
@@ -25,16 +25,16 @@ def submit_parts(tasks: Sequence[NewTask]) -> list[Sequence[NewTask]]:
     return [tasks[start : start + wire.TASKS_MAX] for start in range(0, len(tasks), wire.TASKS_MAX)]
 
 
-def fitting(tasks: Sequence[NewTask], places: Sequence[int]) -> list[int]:
-    """Return the leading indexes from `places` whose tasks fit in one message, at least one.
+def indexes_that_fit(tasks: Sequence[NewTask], indexes: Sequence[int]) -> list[int]:
+    """Return the leading `indexes` whose tasks fit in one message, at least one.
 
     A quarter of the message is left for names and framing.
     """
-    room_bytes = wire.MESSAGE_BYTES_MAX * 3 // 4
-    chosen: list[int] = []
-    for place in places[: wire.TASKS_MAX]:
-        room_bytes -= len(tasks[place].arguments) + len(tasks[place].metadata)
-        if chosen and room_bytes < 0:
+    free_bytes = wire.MESSAGE_BYTES_MAX * 3 // 4
+    batch: list[int] = []
+    for index in indexes[: wire.TASKS_MAX]:
+        free_bytes -= len(tasks[index].arguments) + len(tasks[index].metadata)
+        if batch and free_bytes < 0:
             break
-        chosen.append(place)
-    return chosen
+        batch.append(index)
+    return batch

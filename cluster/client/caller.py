@@ -6,7 +6,8 @@ import getpass
 import socket
 from datetime import datetime
 
-NO_NAME = (KeyError, OSError, ImportError)  # some containers have no passwd entry for the user; Windows has no `pwd`
+# Some containers have no passwd entry for the user, and Windows has no `pwd` module.
+NO_USER_ERRORS = (KeyError, OSError, ImportError)
 
 
 def utc_offset_s() -> int:
@@ -19,6 +20,6 @@ def caller() -> str:
     """Return `user@host`, which is recorded with an operator's changes."""
     try:
         user = getpass.getuser()
-    except NO_NAME:
+    except NO_USER_ERRORS:
         user = "unknown"
     return f"{user}@{socket.gethostname()}"

@@ -1,4 +1,4 @@
-"""The blocking client. `administration.py` has its operator methods, and `async_client.py` its twin for asyncio."""
+"""The blocking client. `administration.py` has its operator methods, and `async_client.py` its asyncio version."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack, overload
 
 from quorate.cluster.client.administration import Administration, Value
 from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CALLS_AT_ONCE, KEYS_BLOCK, submit_parts
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
 from quorate.cluster.client.caller import caller
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
@@ -87,12 +87,12 @@ class Client(Administration):
     ) -> None:
         parsed, self._access = api_access(addresses, token, ca, certificate)
         self._timeout_s = timeout_s
-        self._talk = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
+        self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
         self._transport = self._new_transport()
-        self._talk.clock = self._transport.clock
+        self._conversation.clock = self._transport.clock
         clients.add(self)
         self.schedules = ScheduleCalls(
-            self._talk, self._run, handle=partial(TaskHandle, self), caller=caller, timeout_s=timeout_s
+            self._conversation, self._run, handle=partial(TaskHandle, self), caller=caller, timeout_s=timeout_s
         )
 
     def _new_transport(self) -> Transport:
@@ -110,8 +110,8 @@ class Client(Administration):
             The previous transport, which is not closed.
         """
         before, self._transport = self._transport, transport or self._new_transport()
-        self._talk.clock = self._transport.clock
-        self._talk.forget_keys()
+        self._conversation.clock = self._transport.clock
+        self._conversation.forget_keys()
         return before
 
     def __enter__(self) -> Client:
@@ -228,16 +228,16 @@ class Client(Administration):
             Exhausted: The backlog is over its limit.
             Unavailable: The task was not acknowledged in time but may have been stored.
         """
-        with traced_submit([task], lambda: node_attributes(self._talk.last_asked)) as traced:
+        with traced_submit([task], lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = [self._transport.submit(*traced.tasks)]
             traced.answered(answers)
         (answer,) = accepted(answers)
         return TaskHandle(self, answer.key, is_new=not answer.was_bound)
 
     def _send_batch(
-        self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
-        return self._run(self._talk.submit(tasks, timeout_s, told))
+        return self._run(self._conversation.submit(tasks, timeout_s, on_keys))
 
     def submit_many(
         self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
@@ -269,7 +269,7 @@ class Client(Administration):
         Args:
             keys: The keys of any tasks, including those that other programs submitted.
         """
-        return TaskGroup(self, keys, GroupFollower(self._talk, keys), self._wait)
+        return TaskGroup(self, keys, GroupFollower(self._conversation, keys), self._wait)
 
     def submit_tasks(self, tasks: Sequence[NewTask], timeout_s: float | None = None) -> list[Submitted]:
         """Submit tasks that were built by `new_task`, and report failures per task instead of raising.
@@ -285,7 +285,7 @@ class Client(Administration):
             Refused: A whole request was rejected, for example because of an invalid token.
             Unavailable: No keys could be reserved.
         """
-        with traced_submit(tasks, lambda: node_attributes(self._talk.last_asked)) as traced:
+        with traced_submit(tasks, lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = self._submit_all(traced.tasks, self._or_default(timeout_s))
             traced.answered(answers)
         return answers
@@ -293,14 +293,14 @@ class Client(Administration):
     def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
         parts = submit_parts(tasks)
         if len(parts) < 2:
-            return self._run(self._talk.submit(tasks, timeout_s))
+            return self._run(self._conversation.submit(tasks, timeout_s))
         deadline = time.monotonic() + timeout_s
 
         def submit(part: Sequence[NewTask]) -> list[Submitted]:
-            answers: list[Submitted] = self._run(self._talk.submit(part, max(0.0, deadline - time.monotonic())))
+            answers: list[Submitted] = self._run(self._conversation.submit(part, max(0.0, deadline - time.monotonic())))
             return answers
 
-        pool = ThreadPoolExecutor(CALLS_AT_ONCE, thread_name_prefix="quorate-submit")
+        pool = ThreadPoolExecutor(CONCURRENT_CALLS, thread_name_prefix="quorate-submit")
         try:
             return [answer for answers in pool.map(submit, parts) for answer in answers]
         finally:
@@ -316,7 +316,7 @@ class Client(Administration):
         Returns:
             New keys for `options(key=...)` or `NewTask.key`.
         """
-        return self._run(self._talk.draw(count, self._or_default(timeout_s)))
+        return self._run(self._conversation.draw(count, self._or_default(timeout_s)))
 
     def status(self, key: int) -> TaskStatus:
         """Return a task's current status, without its result.
@@ -338,7 +338,7 @@ class Client(Administration):
         Returns:
             One `TaskStatus` per key, in order.
         """
-        return self._run(self._talk.status(keys, False, self._timeout_s))
+        return self._run(self._conversation.status(keys, False, self._timeout_s))
 
     def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not.
@@ -350,7 +350,7 @@ class Client(Administration):
         Raises:
             WaitTimeout: Some tasks did not finish in time. They are not cancelled.
         """
-        self._wait(self._talk.wait(keys, timeout_s))
+        self._wait(self._conversation.wait(keys, timeout_s))
 
     def cancel(self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
         """Cancel tasks, as `TaskHandle.cancel` does. The call is safe to repeat.
@@ -364,7 +364,7 @@ class Client(Administration):
             One `Cancellation` per key, in order. The state `UNSURE` means that the task may be running on a node that
             did not respond before the deadline; call again.
         """
-        return self._run(self._talk.cancel(keys, kill, self._or_default(timeout_s)))
+        return self._run(self._conversation.cancel(keys, kill, self._or_default(timeout_s)))
 
     def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until a task has finished and return its result.
@@ -382,7 +382,7 @@ class Client(Administration):
             ResultGone: The task succeeded, but its result has expired or could not be serialized.
             WaitTimeout: The task did not finish in time. It is not cancelled.
         """
-        return decode_value(self._wait(self._talk.result(key, timeout_s)))
+        return decode_value(self._wait(self._conversation.result(key, timeout_s)))
 
     def _wait(self, steps: Steps[Value]) -> Value:
         """Run steps that wait for tasks. If the caller is a handler, its worker slot is released meanwhile."""
@@ -390,6 +390,7 @@ class Client(Administration):
             return self._run(steps)
 
     def _run(self, steps: Steps[Value]) -> Value:
+        """Run the steps of one call: perform each request or pause, and pass its result back (`conversation.py`)."""
         try:
             step = next(steps)
             while True:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, TypeVar
 
-from quorate.cluster.client.call_parts import fitting, key_parts
+from quorate.cluster.client.call_parts import indexes_that_fit, key_parts
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
 from quorate.cluster.rpc.key_runs import encode_runs
@@ -35,21 +35,24 @@ from quorate.executor.encoding.payload import lost_value
 from quorate.executor.errors import ValueLost
 
 ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
-WAIT_SLICE_S = 5.0  # as in the server
-WAIT_AGAIN_S = 0.2  # pause after a node had too many waiting calls to block
+WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server
+BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
 BLOCK_SHOULD_LAST_S = 1.0  # a client's submits all stall while it reserves keys
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
 RESULT_PAUSE_S = 0.05  # the mark is replicated faster than the result is read back from Kafka
 RESULT_GRACE_S = 5.0
-KEYS_NAMED_MAX = 5
+KEYS_LISTED_MAX = 5
 LAST_ERROR_KEYS_MAX = 100
-LAST_ERROR_S = (0.5, 3.0)  # the shortest timeout after which to search for an error to name, and the longest search
+LAST_ERROR_MIN_WAIT_S = 0.5  # after a shorter wait, `WaitTimeout` does not name the last error
+LAST_ERROR_SEARCH_S = 3.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ask:
+    """A step that sends one request to one node. The client passes back the response, or throws the error."""
+
     address: str
     method: str
     request: Any
@@ -58,6 +61,8 @@ class Ask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
+    """A step that sleeps."""
+
     pause_s: float
 
 
@@ -72,61 +77,61 @@ class Conversation:
         self.addresses = tuple(addresses)
         self.last_asked = self.addresses[0]
         self._current = 0
-        self._has_met_a_node = False
+        self._has_had_response = False
         self._keys_block = keys_block
-        self._keys_drawn_s: float | None = None
+        self._reserved_at: float | None = None
         self._keys: deque[int] = deque()
         self.clock = clock
 
     def submit(
-        self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None] | None = None
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None] | None = None
     ) -> Steps[list[Submitted]]:
         """Submit tasks and return their answers in order. Raises `Unavailable` or `Refused`.
 
-        Tasks without a key get one first, and `told` is then called with all keys. Tasks that are answered with
+        Tasks without a key get one first, and `on_keys` is then called with all keys. Tasks that are answered with
         "unavailable" are retried until the deadline, and then returned with that code. Those answered with
-        "resource-exhausted" are not retried, and neither are the later tasks with their order key. If `told` is given,
-        the tasks come from separate callers, so the refusal of one does not affect the others.
+        "resource-exhausted" are not retried, and neither are the later tasks with their order key. If `on_keys` is
+        given, the tasks come from separate callers, so the refusal of one does not affect the others.
         """
         deadline = self.clock() + timeout_s
-        fresh = iter((yield from self._draw(sum(not task.key for task in tasks), deadline)))
-        keys = [task.key or next(fresh) for task in tasks]
-        if told is not None:
-            told(keys)
+        new_keys = iter((yield from self._draw(sum(not task.key for task in tasks), deadline)))
+        keys = [task.key or next(new_keys) for task in tasks]
+        if on_keys is not None:
+            on_keys(keys)
         answers: list[Submitted | None] = [None] * len(tasks)
         pause_s = PAUSE_FIRST_S
-        open_places = list(range(len(tasks)))
+        pending = list(range(len(tasks)))
 
-        def still_open(done: set[int]) -> list[int]:
-            places = [place for place in open_places if place not in done]
-            return places if told else _not_behind_refusals(tasks, keys, answers, done, places)
+        def still_pending(done: set[int]) -> list[int]:
+            remaining = [index for index in pending if index not in done]
+            return remaining if on_keys else _fail_successors(tasks, keys, answers, done, remaining)
 
-        while open_places:
-            batch = fitting(tasks, open_places)
-            request = wire.tasks_to_message((tasks[place] for place in batch), (keys[place] for place in batch))
+        while pending:
+            batch = indexes_that_fit(tasks, pending)
+            request = wire.tasks_to_message((tasks[index] for index in batch), (keys[index] for index in batch))
             try:
                 response = yield from self.call("Submit", request, deadline)
             except Exhausted as error:
-                for place in batch:
-                    answers[place] = Submitted(
-                        key=keys[place], error=str(error), code="resource-exhausted", retry_after_s=error.retry_after_s
+                for index in batch:
+                    answers[index] = Submitted(
+                        key=keys[index], error=str(error), code="resource-exhausted", retry_after_s=error.retry_after_s
                     )
-                open_places = still_open(set(batch))
+                pending = still_pending(set(batch))
                 continue
             except Unavailable as error:  # they may be stored, so the caller needs their keys for a retry
-                for place in open_places:
-                    answers[place] = Submitted(key=keys[place], error=str(error), code="unavailable")
+                for index in pending:
+                    answers[index] = Submitted(key=keys[index], error=str(error), code="unavailable")
                 break
             if len(response.tasks) != len(batch):
                 raise Unavailable(
                     f"the node returned {len(response.tasks)} answers for {len(batch)} tasks: submit again"
                 )
-            for place, message in zip(batch, response.tasks, strict=True):
-                answers[place] = wire.submitted_from_message(message)
-            repeat = {place for place, task in zip(batch, response.tasks, strict=True) if task.code == "unavailable"}
-            open_places = still_open(set(batch) - repeat)
-            if not repeat.isdisjoint(open_places):
-                self._rotate()  # before the deadline check, so that the next call does not start at a slow node
+            for index, message in zip(batch, response.tasks, strict=True):
+                answers[index] = wire.submitted_from_message(message)
+            repeat = {index for index, task in zip(batch, response.tasks, strict=True) if task.code == "unavailable"}
+            pending = still_pending(set(batch) - repeat)
+            if not repeat.isdisjoint(pending):
+                self._use_next_node()  # before the deadline check, so that the next call does not start at a slow node
                 if self.clock() + pause_s >= deadline:
                     break
                 yield Pause(pause_s=pause_s)
@@ -148,37 +153,40 @@ class Conversation:
     def wait(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
         """Wait until all tasks have finished. Raises `WaitTimeout`, or `Unavailable` if no node responds."""
         deadline = self.clock() + timeout_s
-        still_open = list(dict.fromkeys(keys))
-        while still_open:
-            part = still_open[: wire.TASKS_MAX]
+        unfinished = list(dict.fromkeys(keys))
+        while unfinished:
+            part = unfinished[: wire.TASKS_MAX]
             left_s = max(deadline - self.clock(), 0.0)
             request = pb.WaitRequest(keys=part, timeout_s=min(left_s, WAIT_SLICE_S))
             # The call may outlive the deadline a little: the node's answer is more informative than a timeout.
-            asked = self.clock()
+            sent_at = self.clock()
             response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
             if len(response.open_keys) == len(part):
-                self._rotate()  # a partitioned node does not learn that tasks have finished
-            still_open = list(response.open_keys) + still_open[len(part) :]
-            if response.open_keys and self.clock() - asked < request.timeout_s / 2:  # the node is too busy to block
-                yield Pause(pause_s=min(WAIT_AGAIN_S, max(0.0, deadline - self.clock())))
-            if still_open and self.clock() >= deadline:
-                named = ", ".join(str(key) for key in still_open[:KEYS_NAMED_MAX])
-                more = ", .." if len(still_open) > KEYS_NAMED_MAX else ""
-                failure = yield from self.last_error(still_open, timeout_s)
+                self._use_next_node()  # a partitioned node does not learn that tasks have finished
+            unfinished = list(response.open_keys) + unfinished[len(part) :]
+            if response.open_keys and self.clock() - sent_at < request.timeout_s / 2:  # the node is too busy to block
+                yield Pause(pause_s=min(BUSY_PAUSE_S, max(0.0, deadline - self.clock())))
+            if unfinished and self.clock() >= deadline:
+                listed_keys = ", ".join(str(key) for key in unfinished[:KEYS_LISTED_MAX])
+                more = ", .." if len(unfinished) > KEYS_LISTED_MAX else ""
+                failure = yield from self.last_error(unfinished, timeout_s)
                 raise WaitTimeout(
-                    f"{len(still_open)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
-                    f"{named}{more}): wait again, or check their status{failure}"
+                    f"{len(unfinished)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
+                    f"{listed_keys}{more}): wait again, or check their status{failure}"
                 )
 
     def last_error(self, unfinished: Iterable[int], waited_s: float) -> Steps[str]:
         """Return a clause for `WaitTimeout` that names the last error of one of these tasks, or "" if none is known.
 
-        Each question is asked only if the cheaper one before it shows that a task may have failed. The search
+        Each request is sent only if the cheaper one before it shows that a task may have failed. The search
         takes no longer than the wait did, so that polling with a short timeout stays fast.
         """
-        if waited_s < LAST_ERROR_S[0]:
+        if waited_s < LAST_ERROR_MIN_WAIT_S:
             return ""
-        deadline, keys = self.clock() + min(waited_s, LAST_ERROR_S[1]), list(islice(unfinished, LAST_ERROR_KEYS_MAX))
+        deadline, keys = (
+            self.clock() + min(waited_s, LAST_ERROR_SEARCH_S),
+            list(islice(unfinished, LAST_ERROR_KEYS_MAX)),
+        )
         with suppress(QuorateError):
             counts = (yield from self.call("Count", pb.CountRequest(runs=encode_runs(keys)), deadline)).counts
             if not (counts.retrying or counts.running):
@@ -205,7 +213,7 @@ class Conversation:
                 answers |= {one.key: wire.cancellation_from_message(one) for one in response.tasks}
                 part = [key for key in part if answers[key].state is CancelState.UNSURE]
                 if part:
-                    self._rotate()
+                    self._use_next_node()
                 if self.clock() + pause_s >= deadline:
                     break
                 if part:
@@ -219,7 +227,7 @@ class Conversation:
         yield from self.wait([key], timeout_s)
         grace_end = max(deadline, self.clock() + 1.0)
         grace_end = min(grace_end, self.clock() + RESULT_GRACE_S)
-        gone = 0
+        gone_count = 0
         while True:
             (status,) = yield from self.status([key], True, max(grace_end - self.clock(), 0.5))
             if status.state is TaskState.DEAD:
@@ -235,14 +243,14 @@ class Conversation:
                         why
                     )
                 return status.result
-            gone += status.is_result_gone
-            if gone == len(self.addresses):  # ask every node: one that started later may have fewer results
+            gone_count += status.is_result_gone
+            if gone_count == len(self.addresses):  # ask every node: one that started later may have fewer results
                 raise ResultGone(
                     f"task {key} succeeded, but its result has expired: results are kept for the nodes' --result-ttl-s"
                 )
             if self.clock() >= grace_end:
                 raise WaitTimeout(f"task {key} has finished, but no node can return its result yet: try again")
-            self._rotate()
+            self._use_next_node()
             yield Pause(pause_s=RESULT_PAUSE_S)
 
     def forget_keys(self) -> None:
@@ -259,20 +267,20 @@ class Conversation:
             try:
                 drawn.append(self._keys.popleft())  # atomic, so that threads never share a key
             except IndexError:
-                wanted = min(max(count - len(drawn), self._block_of_now()), wire.KEYS_MAX)
+                wanted = min(max(count - len(drawn), self._next_block_size()), wire.KEYS_MAX)
                 response = yield from self.call("Reserve", pb.ReserveRequest(count=wanted), deadline)
-                fresh = range(response.first, response.first + response.count)
+                new_keys = range(response.first, response.first + response.count)
                 missing = count - len(drawn)
-                drawn += fresh[:missing]
-                self._keys.extend(fresh[missing:])
+                drawn += new_keys[:missing]
+                self._keys.extend(new_keys[missing:])
         return drawn
 
-    def _block_of_now(self) -> int:
+    def _next_block_size(self) -> int:
         """Return the size of the next key block, which doubles if the previous block lasted less than a second."""
         now = self.clock()
-        is_fast = self._keys_drawn_s is not None and now - self._keys_drawn_s < BLOCK_SHOULD_LAST_S
+        is_fast = self._reserved_at is not None and now - self._reserved_at < BLOCK_SHOULD_LAST_S
         self._keys_block = min(self._keys_block * 2, wire.KEYS_MAX) if is_fast else self._keys_block
-        self._keys_drawn_s = now
+        self._reserved_at = now
         return self._keys_block
 
     def call(self, method: str, request: Any, deadline: float, *, attempt_s: float = ATTEMPT_S) -> Steps[Any]:
@@ -281,23 +289,25 @@ class Conversation:
         If no node has ever responded and every connection is refused, the call fails after `STARTING_S`, because the
         addresses are wrong or the cluster is not running.
         """
-        pause_s, failures, nobody, began = PAUSE_FIRST_S, 0, 0, self.clock()
+        pause_s, failures, refusals, started_at = PAUSE_FIRST_S, 0, 0, self.clock()
         last: Unavailable | None = None
         while True:
             address = self.last_asked = self.addresses[self._current % len(self.addresses)]
             left_s = max(deadline - self.clock(), 0.01)
             try:
                 answer = yield Ask(address=address, method=method, request=request, timeout_s=min(left_s, attempt_s))
-                self._has_met_a_node = True
+                self._has_had_response = True
                 return answer
             except Unavailable as error:
-                nobody += isinstance(error, NobodyThere)
+                refusals += isinstance(error, NobodyThere)
                 if last is None or self.clock() < deadline:  # an error caused by our own deadline is uninformative
                     last = error
-            self._rotate()
+            self._use_next_node()
             failures += 1
-            is_in_vain = nobody == failures and not self._has_met_a_node and self.clock() - began >= STARTING_S
-            if is_in_vain or self.clock() >= deadline:
+            is_unreachable = (
+                refusals == failures and not self._has_had_response and self.clock() - started_at >= STARTING_S
+            )
+            if is_unreachable or self.clock() >= deadline:
                 raise Unavailable(
                     f"no node is available: check the addresses, or start the nodes; last error: {last}"
                 ) from None
@@ -305,25 +315,25 @@ class Conversation:
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
 
-    def _rotate(self) -> None:
+    def _use_next_node(self) -> None:
         self._current = (self._current + 1) % len(self.addresses)
 
 
-def _not_behind_refusals(
-    tasks: Sequence[NewTask], keys: Sequence[int], answers: list[Submitted | None], done: set[int], places: list[int]
+def _fail_successors(
+    tasks: Sequence[NewTask], keys: Sequence[int], answers: list[Submitted | None], done: set[int], indexes: list[int]
 ) -> list[int]:
-    """Fail the tasks at `places` that would overtake a refused task among `done`, and return the other places."""
+    """Fail the tasks at `indexes` that would overtake a refused task among `done`, and return the other indexes."""
     refused: dict[str, tuple[int, Submitted]] = {}  # the first by order key
-    for place in sorted(done):
-        if tasks[place].order_key and (answer := answers[place]) is not None and answer.error is not None:
-            refused.setdefault(tasks[place].order_key, (place, answer))
+    for index in sorted(done):
+        if tasks[index].order_key and (answer := answers[index]) is not None and answer.error is not None:
+            refused.setdefault(tasks[index].order_key, (index, answer))
     if not refused:
-        return places
+        return indexes
     remaining = []
-    for place in places:
-        first, refusal = refused.get(tasks[place].order_key, (place, None))
-        if refusal is not None and first < place:
-            answers[place] = behind_failure(keys[place], refusal.code, refusal.retry_after_s)
+    for index in indexes:
+        first, refusal = refused.get(tasks[index].order_key, (index, None))
+        if refusal is not None and first < index:
+            answers[index] = behind_failure(keys[index], refusal.code, refusal.retry_after_s)
         else:
-            remaining.append(place)
+            remaining.append(index)
     return remaining

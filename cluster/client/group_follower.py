@@ -1,4 +1,4 @@
-"""Tracks a group of tasks: their progress, completion and results (pure: steps of the conversation).
+"""Polls the progress and results of many tasks for `TaskGroup`, as steps of `conversation.py` (pure).
 
 Nodes count with set operations, so a query about 100,000 tasks takes a few milliseconds and a few numbers on the wire.
 While waiting, each query covers only the tasks that are still unfinished.
@@ -18,11 +18,11 @@ from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, Tas
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
 from quorate.executor.encoding.payload import lost_value
 
-LOOK_SHARE = 0.1  # the poll interval, as a share of the time waited so far
-LOOK_MIN_S, LOOK_MAX_S = 0.02, 0.5  # bounds of the poll interval
+POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
+POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
 RESULTS_AT_ONCE = 256
 
-Runs = list[int]  # keys as in `key_runs.py`
+Runs = list[int]  # run-length encoded keys; see `rpc/key_runs.py`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,10 +39,10 @@ FINAL = frozenset({TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskStat
 
 
 class Left:
-    """The tasks that have not been reported yet, either `open` or `ended`. `began` is when the iteration started."""
+    """The tasks that `next_ended` has not returned yet, either `open` or `ended`, and when the iteration started."""
 
-    def __init__(self, keys: Sequence[int], began: float) -> None:
-        self.open, self.began = set(keys), began
+    def __init__(self, keys: Sequence[int], started_at: float) -> None:
+        self.open, self.started_at = set(keys), started_at
         self.ended: list[int] = []
 
     def __bool__(self) -> bool:
@@ -50,69 +50,71 @@ class Left:
 
 
 class GroupFollower:
-    def __init__(self, talk: Conversation, keys: Sequence[int]) -> None:
-        self._talk, self._keys = talk, keys
-        self.now = talk.clock
+    """Polls a fixed set of task keys. Its methods return steps, which the client runs."""
+
+    def __init__(self, conversation: Conversation, keys: Sequence[int]) -> None:
+        self._conversation, self._keys = conversation, keys
+        self.now = conversation.clock
 
     @cached_property
-    def _all(self) -> list[Runs]:
+    def _all_parts(self) -> list[Runs]:
         return _parts(self._keys)
 
     def count(self, timeout_s: float) -> Steps[TaskCounts]:
-        counts, _ = yield from self._ask(self._all, self.now() + timeout_s)
+        counts, _ = yield from self._count_parts(self._all_parts, self.now() + timeout_s)
         return counts
 
     def wait(self, timeout_s: float) -> Steps[TaskCounts]:
         """Wait until all tasks have finished. Raises `WaitTimeout` or `Unavailable`."""
-        began = self.now()
-        ended, left = TaskCounts(), self._all
+        started_at = self.now()
+        ended, unfinished = TaskCounts(), self._all_parts
         while True:
-            counts, left = yield from self._ask(left, began + timeout_s + 1.0)
+            counts, unfinished = yield from self._count_parts(unfinished, started_at + timeout_s + 1.0)
             ended = _sum(ended, _only_ended(counts))
-            if not left:
+            if not unfinished:
                 return ended
-            yield from self._pause(began, timeout_s, counts.total - counts.finished, _keys(left))
+            yield from self._pause(started_at, timeout_s, counts.total - counts.finished, _keys(unfinished))
 
-    def next_ended(self, left: Left, timeout_s: float) -> Steps[list[Ended]]:
-        """Wait for some tasks in `left` to finish, remove them and return their outcomes. Raises as `wait` does."""
+    def next_ended(self, remaining: Left, timeout_s: float) -> Steps[list[Ended]]:
+        """Wait for some `remaining` tasks to finish, remove them and return their outcomes. Raises as `wait` does."""
         while True:
-            if not left.ended:
-                _, parts = yield from self._ask(_parts(left.open), left.began + timeout_s + 1.0)
+            if not remaining.ended:
+                _, parts = yield from self._count_parts(_parts(remaining.open), remaining.started_at + timeout_s + 1.0)
                 still_open = set(_keys(parts))
-                left.ended, left.open = sorted(left.open - still_open), still_open
-            asked, left.ended = left.ended[:RESULTS_AT_ONCE], left.ended[RESULTS_AT_ONCE:]
-            told: list[Ended] = []
-            for status in (yield from self._statuses(asked, left.began + timeout_s + 1.0)):
+                remaining.ended, remaining.open = sorted(remaining.open - still_open), still_open
+            batch, remaining.ended = remaining.ended[:RESULTS_AT_ONCE], remaining.ended[RESULTS_AT_ONCE:]
+            finished: list[Ended] = []
+            for status in (yield from self._statuses(batch, remaining.started_at + timeout_s + 1.0)):
                 is_without_result = status.result is None and not status.is_result_gone
                 if status.state not in FINAL or (status.state is TaskState.DONE and is_without_result):
-                    left.open.add(status.key)  # this node lags behind, or has no result yet
+                    remaining.open.add(status.key)  # this node lags behind, or has no result yet
                 else:
-                    told.append((yield from self._end(status)))
-            if told:
-                return told
-            yield from self._pause(left.began, timeout_s, len(left.open), left.open)
+                    finished.append((yield from self._outcome(status)))
+            if finished:
+                return finished
+            yield from self._pause(remaining.started_at, timeout_s, len(remaining.open), remaining.open)
 
-    def _ask(self, parts: Sequence[Runs], deadline: float) -> Steps[tuple[TaskCounts, list[Runs]]]:
+    def _count_parts(self, parts: Sequence[Runs], deadline: float) -> Steps[tuple[TaskCounts, list[Runs]]]:
         """Send one request per part, and return the total counts and the unfinished keys."""
         counts: TaskCounts = TaskCounts()
-        left: list[Runs] = []
+        unfinished: list[Runs] = []
         for runs in parts:
-            response = yield from self._talk.call("Count", pb.CountRequest(runs=runs), deadline)
+            response = yield from self._conversation.call("Count", pb.CountRequest(runs=runs), deadline)
             counts = _sum(counts, read(TaskCounts, response.counts))
             if response.open_runs:
-                left.append(list(response.open_runs))
-        return counts, left
+                unfinished.append(list(response.open_runs))
+        return counts, unfinished
 
-    def _pause(self, began: float, timeout_s: float, left: int, keys: Iterable[int]) -> Steps[None]:
-        """Pause before the next poll, or raise `WaitTimeout`. `left` is the number of unfinished `keys`."""
-        waited_s = self.now() - began
+    def _pause(self, started_at: float, timeout_s: float, unfinished_count: int, keys: Iterable[int]) -> Steps[None]:
+        """Pause before the next poll, or raise `WaitTimeout`. `unfinished_count` is the number of unfinished `keys`."""
+        waited_s = self.now() - started_at
         if waited_s >= timeout_s:
-            failure = yield from self._talk.last_error(keys, timeout_s)
+            failure = yield from self._conversation.last_error(keys, timeout_s)
             raise WaitTimeout(
-                f"{left} of {len(self._keys)} tasks did not finish within {timeout_s:g} s: wait again, or check "
-                f"their status{failure}"
+                f"{unfinished_count} of {len(self._keys)} tasks did not finish within {timeout_s:g} s: wait again, "
+                f"or check their status{failure}"
             )
-        pause_s = min(max(waited_s * LOOK_SHARE, LOOK_MIN_S), LOOK_MAX_S)
+        pause_s = min(max(waited_s * POLL_SHARE, POLL_MIN_S), POLL_MAX_S)
         yield Pause(pause_s=min(pause_s, timeout_s - waited_s))
 
     def _statuses(self, keys: Sequence[int], deadline: float) -> Steps[list[TaskStatus]]:
@@ -120,7 +122,7 @@ class GroupFollower:
         if not keys:
             return []
         try:
-            return (yield from self._talk.status(keys, True, max(deadline - self.now(), 0.5)))
+            return (yield from self._conversation.status(keys, True, max(deadline - self.now(), 0.5)))
         except Refused:
             if len(keys) == 1:
                 raise
@@ -128,12 +130,12 @@ class GroupFollower:
         first = yield from self._statuses(keys[:half], deadline)
         return first + (yield from self._statuses(keys[half:], deadline))
 
-    def _end(self, status: TaskStatus) -> Steps[Ended]:
+    def _outcome(self, status: TaskStatus) -> Steps[Ended]:
         key, state = status.key, status.state
         match state:
             case TaskState.DONE if status.is_result_gone:  # another node may still have the result
                 try:
-                    return Ended(key=key, state=state, result=(yield from self._talk.result(key, 1.0)))
+                    return Ended(key=key, state=state, result=(yield from self._conversation.result(key, 1.0)))
                 except (ResultGone, WaitTimeout) as error:
                     return Ended(key=key, state=state, error=error)
             case TaskState.DONE if status.result is not None and (why := lost_value(status.result)) is not None:
@@ -154,8 +156,8 @@ class GroupFollower:
 
 
 def _parts(keys: Iterable[int]) -> list[Runs]:
-    given = sorted(set(keys))
-    return [encode_runs(given[start : start + COUNT_KEYS_MAX]) for start in range(0, len(given), COUNT_KEYS_MAX)]
+    ordered = sorted(set(keys))
+    return [encode_runs(ordered[start : start + COUNT_KEYS_MAX]) for start in range(0, len(ordered), COUNT_KEYS_MAX)]
 
 
 def _sum(one: TaskCounts, other: TaskCounts) -> TaskCounts:

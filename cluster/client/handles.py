@@ -1,4 +1,4 @@
-"""Task handles and task groups, which a submit returns. Each has a twin for asyncio."""
+"""Task handles and task groups, which a submit returns. Each has an asyncio version."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.executor import decode_value
 TIMEOUT_S = 30.0
 
 
-class Calls(Protocol):
+class BlockingClient(Protocol):
     """The client methods that handles use."""
 
     def status(self, key: int) -> TaskStatus: ...
@@ -23,7 +23,7 @@ class Calls(Protocol):
     def cancel(self, keys: Sequence[int], *, kill: bool = ..., timeout_s: float | None = ...) -> list[Cancellation]: ...
 
 
-class AsyncCalls(Protocol):
+class AwaitableClient(Protocol):
     async def status(self, key: int) -> TaskStatus: ...
     async def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
     async def result(self, key: int, timeout_s: float = ...) -> Any: ...
@@ -56,7 +56,7 @@ class _Handle(Generic[AnyClient, Returned]):
         return f"{type(self).__name__}(key={self.key})"
 
 
-class TaskHandle(_Handle[Calls, Returned]):
+class TaskHandle(_Handle[BlockingClient, Returned]):
     """A submitted task, returned by `Client.submit`.
 
     If the handler was submitted as a function, type checkers know the type of `result`.
@@ -129,7 +129,7 @@ class TaskHandle(_Handle[Calls, Returned]):
         return self._client.cancel([self.key], kill=kill)[0]
 
 
-class AsyncTaskHandle(_Handle[AsyncCalls, Returned]):
+class AsyncTaskHandle(_Handle[AwaitableClient, Returned]):
     """A submitted task, returned by `AsyncClient.submit`. This is the asyncio version of `TaskHandle`.
 
     Attributes:
@@ -180,21 +180,21 @@ class Finished:
 class _Group(Sequence[AnyHandle]):
     """A sequence of handles in submission order. Each handle is created on access."""
 
-    def __init__(self, keys: Sequence[int], following: GroupFollower, handle: Callable[[int], AnyHandle]) -> None:
+    def __init__(self, keys: Sequence[int], follower: GroupFollower, handle: Callable[[int], AnyHandle]) -> None:
         self.keys = tuple(keys)
-        self._following, self._handle = following, handle
+        self._follower, self._handle = follower, handle
 
     def __len__(self) -> int:
         return len(self.keys)
 
     @overload
-    def __getitem__(self, place: int) -> AnyHandle: ...
+    def __getitem__(self, index: int) -> AnyHandle: ...
     @overload
-    def __getitem__(self, place: slice) -> list[AnyHandle]: ...
-    def __getitem__(self, place: int | slice) -> AnyHandle | list[AnyHandle]:
-        if isinstance(place, slice):
-            return [self._handle(key) for key in self.keys[place]]
-        return self._handle(self.keys[place])
+    def __getitem__(self, index: slice) -> list[AnyHandle]: ...
+    def __getitem__(self, index: int | slice) -> AnyHandle | list[AnyHandle]:
+        if isinstance(index, slice):
+            return [self._handle(key) for key in self.keys[index]]
+        return self._handle(self.keys[index])
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({len(self.keys)} tasks)"
@@ -215,8 +215,10 @@ class TaskGroup(_Group[TaskHandle]):
         keys: The keys of the tasks, in order.
     """
 
-    def __init__(self, client: Calls, keys: Sequence[int], following: GroupFollower, run: Callable[..., Any]) -> None:
-        super().__init__(keys, following, lambda key: TaskHandle(client, key))
+    def __init__(
+        self, client: BlockingClient, keys: Sequence[int], follower: GroupFollower, run: Callable[..., Any]
+    ) -> None:
+        super().__init__(keys, follower, lambda key: TaskHandle(client, key))
         self._client, self._run = client, run
 
     def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
@@ -231,7 +233,7 @@ class TaskGroup(_Group[TaskHandle]):
         Raises:
             Unavailable: No node responded.
         """
-        counts: TaskCounts = self._run(self._following.count(timeout_s))
+        counts: TaskCounts = self._run(self._follower.count(timeout_s))
         return counts
 
     def wait(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
@@ -247,7 +249,7 @@ class TaskGroup(_Group[TaskHandle]):
             WaitTimeout: Some tasks did not finish in time. They are not cancelled.
             Unavailable: No node responded.
         """
-        counts: TaskCounts = self._run(self._following.wait(timeout_s))
+        counts: TaskCounts = self._run(self._follower.wait(timeout_s))
         return counts
 
     def results(self, timeout_s: float = TIMEOUT_S) -> Iterator[Finished]:
@@ -263,9 +265,9 @@ class TaskGroup(_Group[TaskHandle]):
             WaitTimeout: Some tasks did not finish in time. They are not cancelled.
             Unavailable: No node responded.
         """
-        left = Left(self.keys, self._following.now())
-        while left:
-            yield from map(_finished, self._run(self._following.next_ended(left, timeout_s)))
+        remaining = Left(self.keys, self._follower.now())
+        while remaining:
+            yield from map(_finished, self._run(self._follower.next_ended(remaining, timeout_s)))
 
     def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
         """Cancel all tasks of the group, as `TaskHandle.cancel` does.
@@ -291,26 +293,26 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
     """
 
     def __init__(
-        self, client: AsyncCalls, keys: Sequence[int], following: GroupFollower, run: Callable[..., Awaitable[Any]]
+        self, client: AwaitableClient, keys: Sequence[int], follower: GroupFollower, run: Callable[..., Awaitable[Any]]
     ) -> None:
-        super().__init__(keys, following, lambda key: AsyncTaskHandle(client, key))
+        super().__init__(keys, follower, lambda key: AsyncTaskHandle(client, key))
         self._client, self._run = client, run
 
     async def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
         """Count the tasks in each state. See `TaskGroup.progress`."""
-        counts: TaskCounts = await self._run(self._following.count(timeout_s))
+        counts: TaskCounts = await self._run(self._follower.count(timeout_s))
         return counts
 
     async def wait(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
         """Wait until all tasks have finished. See `TaskGroup.wait`."""
-        counts: TaskCounts = await self._run(self._following.wait(timeout_s))
+        counts: TaskCounts = await self._run(self._follower.wait(timeout_s))
         return counts
 
     async def results(self, timeout_s: float = TIMEOUT_S) -> AsyncIterator[Finished]:
         """Iterate with `async for` over the tasks as they finish. See `TaskGroup.results`."""
-        left = Left(self.keys, self._following.now())
-        while left:
-            for one in await self._run(self._following.next_ended(left, timeout_s)):
+        remaining = Left(self.keys, self._follower.now())
+        while remaining:
+            for one in await self._run(self._follower.next_ended(remaining, timeout_s)):
                 yield _finished(one)
 
     async def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:

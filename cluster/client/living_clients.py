@@ -24,9 +24,9 @@ clients: WeakSet[Movable] = WeakSet()
 inherited: list[Transport] = []  # transports of parent processes, kept alive until exit
 
 
-def _begin_in_child() -> None:
+def _reset_after_fork() -> None:
     inherited.extend(client.move() for client in list(clients))
 
 
 if hasattr(os, "register_at_fork"):  # Windows does not fork
-    os.register_at_fork(after_in_child=_begin_in_child)
+    os.register_at_fork(after_in_child=_reset_after_fork)

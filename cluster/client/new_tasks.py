@@ -130,12 +130,16 @@ def call_task(
     unsure: tuple[str, ...] = (),
     **fields: Any,
 ) -> NewTask:
-    """Build a task from both positional and keyword arguments. `fields` are further fields of `NewTask`."""
+    """Build a task from both positional and keyword arguments.
+
+    `unsure` lists the keyword arguments that look like misspelled task options; the node refuses them unless the
+    handler has such parameters. `fields` are further fields of `NewTask`.
+    """
     module = ""
     if not isinstance(handler, str):
         _, handler, _, module = _declared(handler)
     if unknown := fields.keys() - OPTIONS:
-        raise Refused(_no_option(min(unknown)))
+        raise Refused(_unknown_option_message(min(unknown)))
     for name, value in fields.items():  # checked here, so that one invalid task cannot fail a whole batch
         is_duration = name.endswith("_s")
         if not isinstance(value, (int, float) if is_duration else str):
@@ -155,9 +159,9 @@ def call_task(
     return task
 
 
-def _no_option(name: str) -> str:
-    close = [f"did you mean {one!r}?" for one in get_close_matches(name, OPTIONS, 1)]
-    hint = meant_option(name) or "".join(close) or f"the options are {', '.join(sorted(OPTIONS))}"
+def _unknown_option_message(name: str) -> str:
+    suggestions = [f"did you mean {one!r}?" for one in get_close_matches(name, OPTIONS, 1)]
+    hint = meant_option(name) or "".join(suggestions) or f"the options are {', '.join(sorted(OPTIONS))}"
     return f"{name!r} is not a task option: {hint}"
 
 

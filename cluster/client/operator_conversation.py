@@ -1,4 +1,7 @@
-"""The operator calls, as steps of the conversation. `rpc/operator_calls.py` defines the calls."""
+"""The client's side of the operator calls, such as listing members or changing a limit (pure).
+
+The methods return steps, as described in `conversation.py`. `rpc/operator_calls.py` defines the calls.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ from quorate.cluster.values.views import (
     UnfinishedPage,
 )
 
-VIEW_S = 2.0  # a dead host must not hold up the other nodes' reports
+REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
 DEAD_TASKS_A_CALL = 200
 
 Answer = TypeVar("Answer")
@@ -54,7 +57,7 @@ class OperatorConversation(Conversation):
         refused: Refused | None = None
         for address in self.addresses:
             try:
-                response = yield Ask(address=address, method=name, request=request, timeout_s=VIEW_S)
+                response = yield Ask(address=address, method=name, request=request, timeout_s=REPORT_TIMEOUT_S)
             except Unavailable:
                 continue
             except Refused as error:
@@ -69,12 +72,14 @@ class OperatorConversation(Conversation):
         """Return the reports of all responding nodes, with their clocks adjusted to the time of the first response."""
         call, answers, first_s = CALLS["Machine"], list[MachineView](), None
         for address in self.addresses:
-            ask = Ask(address=address, method="Machine", request=call.request(), timeout_s=call.attempt_s or VIEW_S)
+            ask = Ask(
+                address=address, method="Machine", request=call.request(), timeout_s=call.attempt_s or REPORT_TIMEOUT_S
+            )
             with suppress(Unavailable):
                 view: MachineView = value_of(call, (yield ask))
-                heard_s = self.clock()
-                first_s = heard_s if first_s is None else first_s
-                answers.append(replace(view, now_ms=view.now_ms - round(1000 * (heard_s - first_s))))
+                received_s = self.clock()
+                first_s = received_s if first_s is None else first_s
+                answers.append(replace(view, now_ms=view.now_ms - round(1000 * (received_s - first_s))))
         return answers
 
     def change_limit(self, verb: str, subject: str, value: int | None, who: str, timeout_s: float) -> Steps[LimitsView]:
@@ -108,7 +113,7 @@ class OperatorConversation(Conversation):
             call = CALLS["Explain"]
             request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
             with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
-                response = yield Ask(address=view.ask, method="Explain", request=request, timeout_s=VIEW_S)
+                response = yield Ask(address=view.ask, method="Explain", request=request, timeout_s=REPORT_TIMEOUT_S)
                 view = value_of(call, response)
         return view
 

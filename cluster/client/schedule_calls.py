@@ -1,4 +1,4 @@
-"""The schedule calls of a client, `client.schedules`, and their twin for asyncio."""
+"""The schedule calls of a client, `client.schedules`, and their asyncio version."""
 
 from __future__ import annotations
 
@@ -67,36 +67,36 @@ def new_schedule(
     )
 
 
-class _Calls(Generic[Handle]):
-    """Base class of the schedule calls. `run` executes steps of `talk`, and `handle` turns a key into a handle."""
+class _ScheduleCallsBase(Generic[Handle]):
+    """Base class of the schedule calls. `run` executes the conversation's steps; `handle` wraps a task key."""
 
     def __init__(
         self,
-        talk: OperatorConversation,
+        conversation: OperatorConversation,
         run: Callable[[Any], Any],
         *,
         handle: Callable[[int], Handle],
         caller: Callable[[], str],
         timeout_s: float,
     ) -> None:
-        self._talk, self._run = talk, run
+        self._conversation, self._run = conversation, run
         self._handle, self._caller, self._timeout_s = handle, caller, timeout_s
 
     def _add(self, schedule: Schedule, is_replacing: bool, who: str | None) -> Any:
         return self._run(
-            self._talk.ask(
+            self._conversation.ask(
                 "AddSchedule", self._timeout_s, schedule=schedule, is_replacing=is_replacing, who=who or self._caller()
             )
         )
 
     def _change(self, verb: str, name: str, who: str | None) -> Any:
-        return self._run(self._talk.change_schedule(verb, name, who or self._caller(), self._timeout_s))
+        return self._run(self._conversation.change_schedule(verb, name, who or self._caller(), self._timeout_s))
 
-    def _look(self, names: Sequence[str], coming: int) -> Any:
-        return self._run(self._talk.schedules(names, coming, self._timeout_s))
+    def _list(self, names: Sequence[str], coming: int) -> Any:
+        return self._run(self._conversation.schedules(names, coming, self._timeout_s))
 
 
-class ScheduleCalls(_Calls[Handle]):
+class ScheduleCalls(_ScheduleCallsBase[Handle]):
     """The cron and interval schedules of a cluster, available as `client.schedules`.
 
     ```python
@@ -173,7 +173,7 @@ class ScheduleCalls(_Calls[Handle]):
         Returns:
             One `ScheduleView` per schedule, sorted by name.
         """
-        views: list[ScheduleView] = self._look(names, coming)
+        views: list[ScheduleView] = self._list(names, coming)
         return views
 
     def pause(self, name: str, *, who: str | None = None) -> None:
@@ -230,7 +230,7 @@ class ScheduleCalls(_Calls[Handle]):
         return self._handle(self._change("run", name, who))
 
 
-class AsyncScheduleCalls(_Calls[Handle]):
+class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
     """The schedules of a cluster, available as `AsyncClient.schedules`. The asyncio version of `ScheduleCalls`."""
 
     async def add(
@@ -253,7 +253,7 @@ class AsyncScheduleCalls(_Calls[Handle]):
 
     async def list(self, *names: str, coming: int = COMING) -> list[ScheduleView]:
         """Return schedules with their state and next fire times. See `ScheduleCalls.list`."""
-        views: Awaitable[list[ScheduleView]] = self._look(names, coming)
+        views: Awaitable[list[ScheduleView]] = self._list(names, coming)
         return await views
 
     async def pause(self, name: str, *, who: str | None = None) -> None:
@@ -273,8 +273,8 @@ class AsyncScheduleCalls(_Calls[Handle]):
         return self._handle(await self._change("run", name, who))
 
 
-def _whole_ms(value_s: float, what: str) -> int:
+def _whole_ms(value_s: float, option: str) -> int:
     """Convert seconds to milliseconds. Raises `Refused` for an invalid duration."""
     if not 0 <= value_s < 1e11:
-        raise Refused(f"{what} is {value_s!r}: expected a non-negative number of seconds")
+        raise Refused(f"{option} is {value_s!r}: expected a non-negative number of seconds")
     return round(value_s * 1000)

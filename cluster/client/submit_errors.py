@@ -19,35 +19,35 @@ def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
     """
     for warning in {answer.warning for answer in answers if answer.warning}:
         warnings.warn(warning, RuntimeWarning, stacklevel=CALLER_DEPTH)
-    failed = [(place, answer) for place, answer in enumerate(answers) if answer.error is not None]
+    failed = [(index, answer) for index, answer in enumerate(answers) if answer.error is not None]
     if not failed:
         return answers
-    place, first = failed[0]
-    sentence = first.error or ""
+    index, first = failed[0]
+    message = first.error or ""
     if len(answers) > 1:
         stored = len(answers) - len(failed)
-        sentence = (
-            f"{len(failed)} of {len(answers)} tasks failed ({stored} were stored); the first is at index {place}: "
-            f"{sentence}"
+        message = (
+            f"{len(failed)} of {len(answers)} tasks failed ({stored} were stored); the first is at index {index}: "
+            f"{message}"
         )
-    error = error_of(replace(first, error=sentence), "client.options(key=...) with key " if len(answers) == 1 else "")
+    error = error_of(replace(first, error=message), "client.options(key=...) with key " if len(answers) == 1 else "")
     error.answers = tuple(answers)
     raise error
 
 
-def error_of(answer: Submitted, again: str = "") -> QuorateError:
-    """Return the exception for a failed submit. `again` precedes the key in the message's hint on how to retry."""
-    sentence = answer.error or ""
+def error_of(answer: Submitted, retry_hint: str = "") -> QuorateError:
+    """Return the exception for a failed submit. `retry_hint` tells the user how to pass the key again."""
+    message = answer.error or ""
     match answer.code:
         case "unavailable" if answer.key:
             unavailable = Unavailable(
-                f"{sentence} (to retry without a duplicate, use {again}{answer.key})" if again else sentence
+                f"{message} (to retry without a duplicate, use {retry_hint}{answer.key})" if retry_hint else message
             )
             unavailable.key = answer.key
             return unavailable
         case "unavailable":
-            return Unavailable(sentence)
+            return Unavailable(message)
         case "resource-exhausted":
-            return Exhausted(sentence, retry_after_s=answer.retry_after_s)
+            return Exhausted(message, retry_after_s=answer.retry_after_s)
         case _:
-            return Refused(sentence)
+            return Refused(message)

@@ -1,6 +1,6 @@
 """How clients reach a cluster: gRPC and the system clock, or a test's replacements for them (shell).
 
-The conversation decides what to send to which node. A transport sends it, and sleeps when the conversation pauses.
+`conversation.py` decides what to send to which node, and when to pause. A transport does the sending and sleeping.
 """
 
 from __future__ import annotations
@@ -81,16 +81,16 @@ class _Grpc:
         return Transport(call=channels.call, submit=submit, pause=asyncio.sleep, clock=time.monotonic, close=close)
 
 
-_in_use: Transports = _Grpc()
+_factory: Transports = _Grpc()
 
 
 def transports() -> Transports:
     """Return the factory that new clients use."""
-    return _in_use
+    return _factory
 
 
-def use_transports(chosen: Transports) -> Transports:
+def use_transports(factory: Transports) -> Transports:
     """Set the factory that new clients use, and return the previous one."""
-    global _in_use
-    before, _in_use = _in_use, chosen
-    return before
+    global _factory
+    previous, _factory = _factory, factory
+    return previous

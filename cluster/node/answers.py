@@ -375,7 +375,7 @@ class NodeAnswers(QueueAnswers):
 
     def handlers(self) -> HandlersView:
         """Return this node's handler sources, and the cluster's missing and renamed handlers."""
-        return self._by.missing.shown(self._by.handlers.view())
+        return self._by.missing.add_to_view(self._by.handlers.view())
 
     def reload_handlers(self, name: str) -> HandlersView:
         """Reload handler code in new processes on this node. Remote workers are not reloaded.
@@ -389,7 +389,7 @@ class NodeAnswers(QueueAnswers):
         Raises:
             Refused: No reloadable source matches the name.
         """
-        return self._by.missing.shown(self._by.handlers.reload(name))
+        return self._by.missing.add_to_view(self._by.handlers.reload(name))
 
     def rename_handler(self, old: str, new: str, *, who: str, timeout_s: float) -> HandlersView:
         """Send queued and future tasks of a handler that no node has to another handler. Safe to repeat.
@@ -478,7 +478,7 @@ class NodeAnswers(QueueAnswers):
             Refused: The address is invalid, or the group rejected the change.
             Unavailable: The change was not confirmed in time.
         """
-        return self._by.changes.group(self._by.keys.add_member, node, timeout_s)
+        return self._by.changes.change_members(self._by.keys.add_member, node, timeout_s)
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
         """Remove a voter from the Raft group. Safe to repeat.
@@ -494,7 +494,7 @@ class NodeAnswers(QueueAnswers):
             Refused: The address is invalid, or the group rejected the change.
             Unavailable: The change was not confirmed in time.
         """
-        return self._by.changes.group(self._by.keys.remove_member, node, timeout_s)
+        return self._by.changes.change_members(self._by.keys.remove_member, node, timeout_s)
 
     def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
         """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.

@@ -20,11 +20,11 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor
 
-NEWS_EVERY_S = 1.0  # the interval at which statuses are sent
+STATUS_EVERY_S = 1.0
 
 
 class Housekeeping:
-    """`chores` are called about once a second."""
+    """The `housekeeping` thread. It also calls each of `chores`, about once a second and after a change of limits."""
 
     def __init__(
         self,
@@ -55,17 +55,17 @@ class Housekeeping:
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            self._limits.has_changed.wait(NEWS_EVERY_S)
+            self._limits.has_changed.wait(STATUS_EVERY_S)
             self._limits.has_changed.clear()
             self._limits.apply(self._executor)
             self._absent.look()
-            news = self._news()
-            self._keys.broadcast_status(encode_news(news))
-            self._backlog.count([news, *self._others.refresh()])
+            status = self._status()
+            self._keys.broadcast_status(encode_news(status))
+            self._backlog.count([status, *self._others.refresh()])
             for chore in self._chores:
                 chore()
 
-    def _news(self) -> NodeNews:
+    def _status(self) -> NodeNews:
         statistics = self._executor.statistics()
         is_drained = self._settings.listen in drained_nodes(self._limits.state())
         lanes = {lane.value: LaneLoad(slots=one.slots, mean_s=one.mean_s) for lane, one in statistics.lanes.items()}
@@ -75,7 +75,7 @@ class Housekeeping:
             name=self._settings.name,
             api=self._settings.api,
             lanes={} if is_drained else lanes,
-            in_flight=self._flow.in_hand(KEYS_MAX),
+            in_flight=self._flow.keys_in_flight(KEYS_MAX),
             handlers=tuple(sorted(self._executor.handlers)),
             absent=tuple(self._absent.days),
             parameters={

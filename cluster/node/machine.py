@@ -21,8 +21,8 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
 from quorate.executor.system.control_groups import ControlGroups
 
-SHARED = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
-ASK_S = 8.0
+SHARED_SETTINGS = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
+KAFKA_TIMEOUT_S = 8.0
 
 
 def look_around(
@@ -31,7 +31,7 @@ def look_around(
     nodes: int,
     certificate_ends: datetime | None,
     sources: Iterable[str] = (),
-    timeout_s: float = ASK_S,
+    timeout_s: float = KAFKA_TIMEOUT_S,
     is_running: bool = False,
 ) -> MachineView:
     """Describe this node's machine and its access to Kafka, for `quorate doctor` and `quorate node --check`.
@@ -44,7 +44,7 @@ def look_around(
     limits = [(machine.total - machine.available, machine.total), *groups.memory()]
     used_bytes, limit_bytes = max(limits, key=lambda one: one[0] / max(1, one[1]))
     files_max = process.rlimit(psutil.RLIMIT_NOFILE)[0]
-    trouble, topics = _kafka(settings, nodes, min(timeout_s, ASK_S), is_running=is_running)
+    kafka_error, topics = _check_kafka(settings, nodes, min(timeout_s, KAFKA_TIMEOUT_S), is_running=is_running)
     return MachineView(
         node=settings.name,
         version=metadata.version("quorate"),
@@ -57,9 +57,9 @@ def look_around(
         memory_bytes=max(0, used_bytes),
         memory_max_bytes=limit_bytes,
         cores=groups.cores() or float(len(os.sched_getaffinity(0))),
-        shared={name: str(getattr(settings, name)) for name in SHARED},
+        shared={name: str(getattr(settings, name)) for name in SHARED_SETTINGS},
         certificate_ends=None if certificate_ends is None else certificate_ends.isoformat(),
-        kafka_trouble=trouble,
+        kafka_trouble=kafka_error,
         topics=topics,
         sources=tuple(sources),
         now_ms=time.time_ns() // 1_000_000,  # last, as the caller compares it with the time of the response
@@ -71,7 +71,9 @@ def _existing(directory: Path) -> Path:
     return next(one for one in (directory.resolve(), *directory.resolve().parents) if one.exists())
 
 
-def _kafka(settings: NodeSettings, nodes: int, timeout_s: float, *, is_running: bool) -> tuple[str, tuple[str, ...]]:
+def _check_kafka(
+    settings: NodeSettings, nodes: int, timeout_s: float, *, is_running: bool
+) -> tuple[str, tuple[str, ...]]:
     """Return why Kafka cannot be used, or "", and the misconfigured topics. A node creates missing ones itself."""
     try:
         found = survey(settings.kafka_access, settings.prefix, nodes=nodes, timeout_s=timeout_s)

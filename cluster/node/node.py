@@ -23,7 +23,7 @@ from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.outcomes.task_reports import TaskReports
-from quorate.cluster.node.parts import Core, Parts
+from quorate.cluster.node.parts import LocalParts, Parts
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
@@ -37,7 +37,7 @@ LEAVE_AFTER_S = 0.05  # for the executor to return its queued tasks, which then 
 MARKS_WITHIN_S = 3.0  # at shutdown, for the marks of finished tasks, which would otherwise run again
 KAFKA_TRIES = 3  # each waits for a broker first
 HANDLERS_S = 300.0  # for imports and start hooks of handlers, which may load a large model
-OUR_FAULTS = (
+BUG_EXCEPTIONS = (
     ArithmeticError,
     AssertionError,
     AttributeError,
@@ -120,7 +120,7 @@ class Node(NodeAnswers):
             task_log=LogForm(settings.log),
             worker_memory_mb=settings.worker_memory_mb,
         )
-        self._core = Core(
+        self._core = LocalParts(
             settings=settings,
             keys=keys,
             executor=executor,
@@ -154,17 +154,17 @@ class Node(NodeAnswers):
         try:
             core.keys.start()
             core.keys.broadcast_status(encode_news(NodeNews(name=settings.name, api=settings.api)))
-            self._reach_kafka()
+            self._prepare_kafka()
             require_safe_topics(settings)
             self._ensure_history()
             parts = self._parts = Parts(core)
             self._answer_by(parts.answers)
             core.handlers.load_plugins()
             core.executor.start(HANDLERS_S)
-            core.handlers.require_promises()
-            core.handlers.let_workers_in()
+            core.handlers.check_guarantees()
+            core.handlers.listen_for_workers()
             core.limits.apply(core.executor)
-            core.handlers.follow(core.limits.state().paused_sources())
+            core.handlers.set_disabled(core.limits.state().paused_sources())
             core.handlers.start()
             core.labels.start(core.keys, core.executor)
             parts.start()
@@ -178,7 +178,7 @@ class Node(NodeAnswers):
                 self._parts.stop_producers()
             raise
 
-    def _reach_kafka(self) -> None:
+    def _prepare_kafka(self) -> None:
         """Create the topics and check the ACLs, with retries in case a broker goes down again in between."""
         access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
         voters = {*self._settings.peers, *(() if self._settings.join else [self._settings.listen])}
@@ -219,10 +219,10 @@ class Node(NodeAnswers):
         core.handlers.stop()
         if parts is not None and parts.is_started:
             core.labels.stop()
-            leaving = threading.Timer(LEAVE_AFTER_S, parts.hand_over)
-            leaving.start()
+            handover_timer = threading.Timer(LEAVE_AFTER_S, parts.hand_over)
+            handover_timer.start()
             core.executor.stop(grace_s)
-            leaving.cancel()
+            handover_timer.cancel()
             parts.stop(MARKS_WITHIN_S)
         core.keys.stop()
 
@@ -253,6 +253,6 @@ class Node(NodeAnswers):
         """
         if self.failure is None:
             self.failure = error
-            if isinstance(error, OUR_FAULTS):
+            if isinstance(error, BUG_EXCEPTIONS):
                 _log.error("node_broke: this is a bug in Quorate; please report it with this traceback", exc_info=error)
         self.failed.set()

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from quorate.consensus import ConsensusError, KeyService
 
-CANCEL_S = 5.0
-
 
 class NodeLedger:
     def __init__(self, keys: KeyService) -> None:
@@ -19,7 +17,7 @@ class NodeLedger:
             return False
         return True
 
-    def handed_out(self, timeout_s: float) -> int | None:
+    def high_water(self, timeout_s: float) -> int | None:
         """Return the lowest key that was never reserved, or None without a quorum."""
         return self._keys.high_water() if self.barrier(timeout_s) else None
 

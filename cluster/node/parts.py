@@ -76,7 +76,7 @@ LEAVE_S = 6.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Core:
+class LocalParts:
     """The parts that a node has before it reaches Kafka. `failed(error)` is called when a part's thread dies."""
 
     settings: NodeSettings
@@ -99,16 +99,19 @@ class Core:
 
 
 class Parts:
-    """To stop, call `stop_deciding`, stop the executor and `hand_over` concurrently, and then call `stop`."""
+    """The components that need Kafka.
 
-    def __init__(self, core: Core) -> None:
+    To stop them, call `stop_deciding`, then stop the executor and call `hand_over` concurrently, and then call `stop`.
+    """
+
+    def __init__(self, core: LocalParts) -> None:
         self.is_started = False
         settings, keys, executor, limits = core.settings, core.keys, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
         guarantee, lane_for = Guarantee(settings.guarantee), core.labels.lane_for
         ledger, others = NodeLedger(keys), OtherNodes(keys)
-        is_lazy = SyncMode(settings.sync) is SyncMode.INTERVAL
-        flushes = FlushBarrier(partial(keys.flush_future, timeout_s=FLUSH_S) if is_lazy else None)
+        flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
+        flushes = FlushBarrier(partial(keys.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
 
         has_legacy = has_legacy_topics(settings)
         self._upgrade = upgrade = Upgrade(keys, core.version, has_legacy and may_have_old_nodes(settings), failed)
@@ -116,12 +119,18 @@ class Parts:
         # Producers for single submits, for bulk submits, and for records that all replicas must acknowledge.
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
         producer = TaskProducer(kafka, acks=settings.acks, name="tasks", counts_from=prompt)
-        safe = TaskProducer(kafka, acks="all", name="results")
-        self._producers = (producer, prompt, safe)
+        durable = TaskProducer(kafka, acks="all", name="results")
+        self._producers = (producer, prompt, durable)
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._owner = TopicsOwner(
-            settings, keys, core.orders, safe, confirmed=self._begin_upkeep, begin=self._begin_to_read, failed=failed
+            settings,
+            keys,
+            core.orders,
+            durable,
+            on_confirmed=self._start_upkeep,
+            on_readable=self._start_reading,
+            failed=failed,
         )
 
         # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
@@ -137,11 +146,11 @@ class Parts:
             orders=core.orders,
         )
         self._scanner = scanner = LogScanner(
-            kafka, prefix, core.inbox, flushes, producer=safe, failed=failed, monitor=self._owner.monitor
+            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=self._owner.monitor
         )
-        self._flow = flow = FlowThread(context, scanner, safe, core.inbox, notes, failed=failed)
+        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, notes, failed=failed)
         self._delayer = Delayer(
-            kafka, prefix, safe, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
+            kafka, prefix, durable, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
         )
         self._keeper = PartitionKeeper(
             settings.listen,
@@ -158,9 +167,9 @@ class Parts:
             kafka,
             results_topic(prefix),
             dead_topic(prefix),
-            safe,
+            durable,
             ttl_s=settings.result_ttl_s,
-            handed_out=ledger.handed_out,
+            handed_out=ledger.high_water,
             failed=failed,
         )
 
@@ -171,7 +180,7 @@ class Parts:
             keys,
             producer,
             prompt,
-            safe,
+            durable,
             handlers=executor.handlers,
             guarantee=guarantee,
             lane_for=lane_for,
@@ -179,23 +188,23 @@ class Parts:
             directory=others.directory,
             rules=limits.rules,
             writes_task_log=upgrade.writes_task_log,
-            may_draw=self._owner.is_ours.wait,
+            may_issue_keys=self._owner.is_confirmed.wait,
             absent=lambda: absent.days,
         )
         self._history = TaskHistory(kafka, prefix, prompt, notes, node=settings.name, is_kept=settings.history_mb > 0)
         delays, delayed = DelayLookup(kafka, prefix, partial(is_confirmed, keys)), DelayedTasks(kafka, prefix, keys)
-        dead = DeadTasks(kafka, prefix, keys, self._results, submits, safe)
+        dead = DeadTasks(kafka, prefix, keys, self._results, submits, durable)
         stored = StoredTasks(kafka, prefix)
         doubts = Doubts(keys, stored, flow.envelope)
         changes = OperatorChanges(keys, limits, core.version)
         missing = MissingHandlers(
-            others, changes, own=executor.handlers, rules=limits.rules, seen=submits.cluster_backlog
+            others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
         runs = NodeRuns(
-            settings.name, executor, submitted=submits.taken, retried=self._flow.retried, dead=self._flow.died
+            settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
         self._scheduler = Scheduler(
-            settings.listen, core.schedules, core.schedules_changed, keys, submits, safe, failed=failed
+            settings.listen, core.schedules, core.schedules_changed, keys, submits, durable, failed=failed
         )
         tasks = NodeTasks(
             settings.name,
@@ -210,7 +219,7 @@ class Parts:
         backlog = Backlog(
             submits,
             others,
-            own=executor.handlers,
+            local_handlers=executor.handlers,
             limits=limits,
             lane_for=lane_for,
             partition_count=lambda: scanner.task_partitions,
@@ -267,7 +276,7 @@ class Parts:
                 peers=self._peer_queries,
                 waiting=WaitingTasks(kafka, prefix, keys),
                 delayed=delayed,
-                early=EarlyRuns(prefix, keys, delays, safe),
+                early=EarlyRuns(prefix, keys, delays, durable),
                 partition_count=lambda: scanner.task_partitions,
             ),
         )
@@ -291,17 +300,17 @@ class Parts:
             backlog,
             self._topics,
             chores=(
-                self._totals.look,
-                lambda: self._scheduler.look() if self._owner.is_ours.is_set() else None,
-                self._drain.look,
+                self._totals.start_if_needed,
+                lambda: self._scheduler.start_if_needed() if self._owner.is_confirmed.is_set() else None,
+                self._drain.apply,
                 doubts.watch,
-                delays.forget,
-                runs.look,
+                delays.close_if_idle,
+                runs.sample,
                 self._history.store,
-                lambda: core.handlers.follow(limits.state().paused_sources()),
+                lambda: core.handlers.set_disabled(limits.state().paused_sources()),
                 LastWill(settings.listen, keys, executor, files).renew,
                 VoteKeeper(keys, settings.replace_after_s).look,
-                OrderKeeper(keys, core.orders).look,
+                OrderKeeper(keys, core.orders).propose,
             ),
             failed=failed,
         )
@@ -310,18 +319,18 @@ class Parts:
 
     def start(self) -> None:
         self.is_started = True
-        self._drain.look()  # the node may have been drained before it restarted
+        self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._keeper)
         self._peer_queries.start()
         for part in (self._upgrade, self._housekeeping, self._tenants, self._owner):
             part.start()
 
-    def _begin_upkeep(self) -> None:
+    def _start_upkeep(self) -> None:
         """Start the parts that change topic settings, or delete or write records."""
         for part in (self._results, self._topics):
             part.start()
 
-    def _begin_to_read(self, lost_below: int) -> None:
+    def _start_reading(self, lost_below: int) -> None:
         self._flow.lose_ledger(lost_below)
         for part in (self._scanner, self._delayer, self._keeper):
             part.start()
@@ -330,7 +339,7 @@ class Parts:
         """Return why this node is not ready, or "". A Kafka outage is ignored, or no node would be ready."""
         if self._owner.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
-        if not self._owner.is_ours.is_set():
+        if not self._owner.is_confirmed.is_set():
             return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
         return self._scanner.refusal or self._delayer.trouble or self._keeper.trouble
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.node import HANDLERS_S
-from quorate.cluster.node.views import BROKEN
+from quorate.cluster.node.views import BROKEN_STATES
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import Executor, ExecutorError, Guarantee
@@ -59,22 +59,22 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
         yield str(error)
         return
     with tempfile.TemporaryDirectory(prefix="quorate-check-") as scratch:
-        handlers = NodeHandlers(_beside_running_node(settings, Path(scratch)), executor, failed=lambda error: None)
+        handlers = NodeHandlers(_isolated_settings(settings, Path(scratch)), executor, failed=lambda error: None)
         try:
             handlers.load_plugins()
             executor.start(HANDLERS_S)
             for source in handlers.view().sources:
-                if source.state in BROKEN:
+                if source.state in BROKEN_STATES:
                     yield f"handler source {source.name} cannot be loaded: {source.why}"
-            yield from _failure_of(handlers.require_promises)
-            yield from _failure_of(handlers.let_workers_in)
+            yield from _failure_of(handlers.check_guarantees)
+            yield from _failure_of(handlers.listen_for_workers)
         except START_ERRORS as error:
             yield str(error)
         finally:
             executor.stop(0.0)
 
 
-def _beside_running_node(settings: NodeSettings, scratch: Path) -> NodeSettings:
+def _isolated_settings(settings: NodeSettings, scratch: Path) -> NodeSettings:
     """Return settings that use neither the plugin store nor the worker port of a node that may be running."""
     host = settings.workers_listen and settings.bound(settings.workers_listen).rpartition(":")[0]
     return replace(settings, data_dir=scratch, bind="", workers_listen=f"{host}:0" if host else None)

@@ -1,4 +1,4 @@
-"""Builds the views of this node and of the cluster from the node's parts (shell, because it reads clocks)."""
+"""Builds the status reports ("views") that the API returns about this node and the cluster (shell)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ RUNNING_MAX = 20  # running tasks that are listed individually
 REASONS_MAX = 500
 IDLE_S = 0.001  # per delayed or parked task: negligible work, but not zero
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
-BROKEN = ("failed", "refused")  # states of sources
+BROKEN_STATES = ("failed", "refused")  # states of sources
 View = TypeVar("View")
 
 
@@ -82,10 +82,10 @@ class NodeViews:
     def node(self) -> NodeView:
         ledger = self._keys.statistics()
         executor = self._executor.statistics()
-        told = {peer: decode_news(status) for peer, (_, status) in self._keys.peer_status().items()}
+        statuses = {peer: decode_news(status) for peer, (_, status) in self._keys.peer_status().items()}
         settings, ends = self._settings, self._keys.certificate_ends
-        of_ledger = "it is not connected to a leader" if ledger.leader is None else "it has no open ledger session"
-        why_not_ready = self._why_not_ready() or ("" if ledger.ready else of_ledger)
+        ledger_reason = "it is not connected to a leader" if ledger.leader is None else "it has no open ledger session"
+        why_not_ready = self._why_not_ready() or ("" if ledger.ready else ledger_reason)
         return NodeView(
             name=settings.name,
             peer=settings.listen,
@@ -108,7 +108,7 @@ class NodeViews:
             peers=tuple(
                 _view(PeerView, peer, name=news.name, api=news.api, peer=peer.address)
                 for peer in ledger.peers
-                for news in [told.get(peer.address, NodeNews())]
+                for news in [statuses.get(peer.address, NodeNews())]
             ),
             counters={
                 **{name: count for part in self._counted for name, count in part.counters.items()},
@@ -136,16 +136,15 @@ class NodeViews:
             self._settings,
             nodes=len(self._keys.members()),
             certificate_ends=self._keys.certificate_ends,
-            sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN],
+            sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN_STATES],
             timeout_s=timeout_s,
             is_running=True,
         )
 
     def members(self) -> list[MemberView]:
         ledger, drained = self._keys.statistics(), drained_nodes(self._limits())
-        connected = self._keys.linked() | {
-            ledger.node
-        }  # a removed node's session stays open for a few seconds after it has gone
+        # A removed node's session stays open for a few seconds after it has gone, so filter by connection.
+        connected = self._keys.linked() | {ledger.node}
         return [
             MemberView(
                 node=node,
@@ -169,12 +168,12 @@ class NodeViews:
             backlog=tuple(
                 BacklogView(
                     lane=lane,
-                    tasks=seen.records,
-                    seconds=seen.seconds,
+                    tasks=backlog.records,
+                    seconds=backlog.seconds,
                     paused=lane in paused,
-                    work_s=seen.records * (IDLE_S if lane in (DELAYED, PARKED) else seen.mean_s),
+                    work_s=backlog.records * (IDLE_S if lane in (DELAYED, PARKED) else backlog.mean_s),
                 )
-                for lane, seen in backlogs
+                for lane, backlog in backlogs
             ),
             reasons=self._reasons() if with_reasons else (),
             longest=tuple(_view(RunningView, one, lane=one.lane.value) for one in self._executor.longest(RUNNING_MAX)),
@@ -202,12 +201,12 @@ class NodeViews:
             if one.waiting and one.handler not in paused and one.handler not in missing
         ]
         views = []
-        for lane, here in executor.lanes.items():
-            indexed = [one for its_lane, one in counts if its_lane == lane]
-            queued_ms = here.waits_since_s and (here.waits_since_s + time.time() - time.monotonic()) * 1000
+        for lane, local in executor.lanes.items():
+            indexed = [one for task_lane, one in counts if task_lane == lane]
+            queued_ms = local.waits_since_s and (local.waits_since_s + time.time() - time.monotonic()) * 1000
             since_ms = min(filter(None, [int(queued_ms), *(one.since_ms for one in indexed)]), default=0)
-            waiting = here.queued + sum(one.waiting for one in indexed)
-            views.append(_view(LaneView, here, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
+            waiting = local.queued + sum(one.waiting for one in indexed)
+            views.append(_view(LaneView, local, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
         return tuple(views)
 
     def _reasons(self) -> tuple[ReasonView, ...]:
@@ -219,11 +218,11 @@ class NodeViews:
         )
 
 
-def _view(kind: type[View], source: Any, **more: Any) -> View:
-    """Build a `kind` from the attributes of `source` with the same names, overridden by `more`."""
-    taken = {
+def _view(view_class: type[View], source: Any, **overrides: Any) -> View:
+    """Build a `view_class` from the attributes of `source` with the same names, overridden by `overrides`."""
+    copied = {
         one.name: getattr(source, one.name)
-        for one in fields(kind)  # type: ignore[arg-type]
-        if one.name not in more
+        for one in fields(view_class)  # type: ignore[arg-type]
+        if one.name not in overrides
     }
-    return kind(**taken, **more)
+    return view_class(**copied, **overrides)

@@ -32,14 +32,14 @@ def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after
         return Refused(details)
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return Unavailable(f"{address} did not answer in time")
-    if code is grpc.StatusCode.UNAVAILABLE and any(words in details for words in NO_CONNECTION):
+    if code is grpc.StatusCode.UNAVAILABLE and any(phrase in details for phrase in NO_CONNECTION):
         return NobodyThere(f"{address} does not accept connections")
     return Unavailable(f"{address}: {details}")
 
 
 def _retry_after_s(error: Any) -> float | None:
-    told = dict(error.trailing_metadata() or ())
+    trailers = dict(error.trailing_metadata() or ())
     try:
-        return float(told[wire.RETRY_AFTER])
+        return float(trailers[wire.RETRY_AFTER])
     except (KeyError, ValueError):
         return None

@@ -38,7 +38,7 @@ OPTIONS = [
 ]
 
 
-class _Shown:
+class _Credentials:
     """A client's credentials. Renewed files are loaded when a node cannot be reached with the old ones."""
 
     def __init__(self, access: Access | None) -> None:
@@ -46,7 +46,7 @@ class _Shown:
         self._access = access
         self._contents = () if access is None else access.contents()
 
-    def credentials(self) -> grpc.ChannelCredentials | None:
+    def tls(self) -> grpc.ChannelCredentials | None:
         """Return the TLS credentials, if any. Raises `Unavailable` if the files have become unusable."""
         if self._access is None:
             return None
@@ -67,8 +67,8 @@ class Channels:
     """Blocking, thread-safe calls with the credentials in `access`. Under gevent, a call blocks only its greenlet."""
 
     def __init__(self, access: Access | None = None) -> None:
-        _join_gevent()
-        self._shown = _Shown(access)
+        _enable_gevent()
+        self._credentials = _Credentials(access)
         self._lock = threading.Lock()
         self._open: dict[str, tuple[Any, Any]] = {}
         self._submits = SubmitLinks(access)
@@ -76,17 +76,17 @@ class Channels:
     def call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         if method != "Submit":
             return self._call(address, method, request, timeout_s)
-        began = time.monotonic()
+        started_at = time.monotonic()
         answer = self._submits.submit(address, request, timeout_s)
         if answer is None:
-            answer = self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - began)))
+            answer = self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - started_at)))
             self._submits.learn(address, answer)
         return answer
 
     def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         with self._lock:
             if address not in self._open:
-                credentials = self._shown.credentials()
+                credentials = self._credentials.tls()
                 if credentials is None:
                     channel = grpc.insecure_channel(address, options=OPTIONS)
                 else:
@@ -94,12 +94,12 @@ class Channels:
                 self._open[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
             stub = self._open[address][1]
         try:
-            return getattr(stub, method)(request, timeout=timeout_s, metadata=self._shown.headers)
+            return getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
         except grpc.RpcError as error:
-            raised = error_of(address, error)
-            if isinstance(raised, Unavailable) and self._shown.is_renewed():
+            translated = error_of(address, error)
+            if isinstance(translated, Unavailable) and self._credentials.is_renewed():
                 self.close()
-            raise raised from None
+            raise translated from None
         except ValueError as error:  # the channel was closed by another thread
             raise Unavailable(f"{address}: {error}") from None
 
@@ -115,36 +115,38 @@ class AsyncChannels:
     """The asyncio version of `Channels`. Each event loop has its own channels, which end with the loop."""
 
     def __init__(self, access: Access | None = None) -> None:
-        self._shown = _Shown(access)
+        self._credentials = _Credentials(access)
         self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, tuple[Any, Any]]] = WeakKeyDictionary()
         self._submits = AsyncSubmitLinks(access)
 
     async def call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         if method != "Submit":
             return await self._call(address, method, request, timeout_s)
-        began = time.monotonic()
+        started_at = time.monotonic()
         answer = await self._submits.submit(address, request, timeout_s)
         if answer is None:
-            answer = await self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - began)))
+            answer = await self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - started_at)))
             self._submits.learn(address, answer)
         return answer
 
     async def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         opened = self._by_loop.setdefault(asyncio.get_running_loop(), {})
         if address not in opened:
-            credentials = self._shown.credentials()
+            credentials = self._credentials.tls()
             if credentials is None:
                 channel = grpc.aio.insecure_channel(address, options=OPTIONS)
             else:
                 channel = grpc.aio.secure_channel(address, credentials, options=OPTIONS)
             opened[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
         try:
-            return await getattr(opened[address][1], method)(request, timeout=timeout_s, metadata=self._shown.headers)
+            return await getattr(opened[address][1], method)(
+                request, timeout=timeout_s, metadata=self._credentials.headers
+            )
         except grpc.RpcError as error:
-            raised = error_of(address, error)
-            if isinstance(raised, Unavailable) and self._shown.is_renewed():
+            translated = error_of(address, error)
+            if isinstance(translated, Unavailable) and self._credentials.is_renewed():
                 self._by_loop.clear()  # calls in progress finish on the old channels
-            raise raised from None
+            raise translated from None
 
     async def close(self) -> None:
         """Close the channels of the running event loop."""
@@ -154,7 +156,7 @@ class AsyncChannels:
             await channel.close()
 
 
-def _join_gevent() -> None:
+def _enable_gevent() -> None:
     """Enable gRPC's gevent support if gevent is active. gRPC waits in C, so a call would block all greenlets."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):

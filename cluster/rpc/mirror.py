@@ -18,24 +18,24 @@ from quorate.executor.encoding.time_zones import join_zones, split_zones
 Value = TypeVar("Value")
 Message = TypeVar("Message")
 
-_Read = Callable[[Any], Any]  # converts one field of a message
+_Converter = Callable[[Any], Any]  # converts one field of a message
 
 
 def fill(message: Message, value: Any) -> Message:
     """Copy all fields of `value` that are not None into `message`, and return it."""
-    told: Any = message
+    target: Any = message
     for field in fields(value):
         name, one = field.name, getattr(value, field.name)
         if one is None:
             continue
         if name == "arguments":
-            told.arguments, told.zones = split_zones(one)
+            target.arguments, target.zones = split_zones(one)
         elif isinstance(one, dict):
-            getattr(told, name).update(one)
+            getattr(target, name).update(one)
         elif isinstance(one, tuple):
-            add_all(getattr(told, name), one)
+            add_all(getattr(target, name), one)
         else:
-            setattr(told, name, one)
+            setattr(target, name, one)
     return message
 
 
@@ -49,10 +49,11 @@ def add_all(repeated: Any, values: Sequence[Any]) -> None:
 
 
 def read(kind: type[Value], message: Any) -> Value:
+    """Build the dataclass `kind` from the fields of `message`."""
     return kind(
         **{
-            name: None if is_optional and not message.HasField(name) else turn(_field(message, name))
-            for name, is_optional, turn in _plan(kind)  # type: ignore[arg-type]  # every class is hashable
+            name: None if is_optional and not message.HasField(name) else convert(_field(message, name))
+            for name, is_optional, convert in _field_readers(kind)  # type: ignore[arg-type]  # every class is hashable
         }
     )
 
@@ -62,15 +63,16 @@ def _field(message: Any, name: str) -> Any:
 
 
 @cache
-def _plan(kind: Hashable) -> tuple[tuple[str, bool, _Read], ...]:
+def _field_readers(kind: Hashable) -> tuple[tuple[str, bool, _Converter], ...]:
     """Return each field's name, whether it is optional, and the function that converts it from the message."""
-    return tuple((name, *_turning(hint)) for name, hint in get_type_hints(kind).items())
+    return tuple((name, *_converter(hint)) for name, hint in get_type_hints(kind).items())
 
 
-def _turning(hint: Any) -> tuple[bool, _Read]:
+def _converter(hint: Any) -> tuple[bool, _Converter]:
+    """Return whether a field with this type hint is optional, and the function that converts its value."""
     if isinstance(hint, UnionType):
         [inner] = [part for part in get_args(hint) if part is not NoneType]
-        return True, _turning(inner)[1]
+        return True, _converter(inner)[1]
     if get_origin(hint) is tuple:
         inner = get_args(hint)[0]
         if is_dataclass(inner):

@@ -42,8 +42,8 @@ from quorate.cluster.values.views import (
     UnfinishedPage,
 )
 
-CHANGE_S = 20.0  # a joining node first receives the whole ledger
-LOOK_S = 15.0  # a node scans part of a topic, and may have to write records
+MEMBER_CHANGE_S = 20.0  # a joining node first receives the whole ledger
+SCAN_S = 15.0  # a node scans part of a topic, and may have to write records
 METHODS = pb.DESCRIPTOR.services_by_name["Quorate"].methods_by_name
 
 
@@ -80,11 +80,13 @@ class OperatorCall:
 _TABLE = (
     OperatorCall("View", "view", NodeView),
     OperatorCall("Members", "members", MemberView, "members", is_list=True),
-    OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
-    OperatorCall("RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=CHANGE_S, is_change=True),
+    OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=MEMBER_CHANGE_S, is_change=True),
+    OperatorCall(
+        "RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=MEMBER_CHANGE_S, is_change=True
+    ),
     OperatorCall("FinishUpgrade", "finish_upgrade", None, "excluded", is_list=True, is_change=True),
     OperatorCall("SessionEnded", "session_ended"),
-    OperatorCall("Machine", "machine", MachineView, attempt_s=LOOK_S),
+    OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S),
     OperatorCall("Lanes", "lanes", LanesView),
     OperatorCall("Runs", "runs", RunsView),
     OperatorCall("Labels", "labels", LabelView, "labels", is_list=True),
@@ -95,20 +97,20 @@ _TABLE = (
     OperatorCall("RenameHandler", "rename_handler", HandlersView, is_change=True),
     OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True),
     OperatorCall("Output", "output", OutputView, "output"),
-    OperatorCall("Dead", "dead", DeadPage, attempt_s=LOOK_S),
-    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=LOOK_S, is_change=True),
-    OperatorCall("Delayed", "delayed", DelayedPage, attempt_s=LOOK_S),
-    OperatorCall("Doubts", "doubts", DoubtsPage, attempt_s=LOOK_S),
+    OperatorCall("Dead", "dead", DeadPage, attempt_s=SCAN_S),
+    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=SCAN_S, is_change=True),
+    OperatorCall("Delayed", "delayed", DelayedPage, attempt_s=SCAN_S),
+    OperatorCall("Doubts", "doubts", DoubtsPage, attempt_s=SCAN_S),
     OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True, is_change=True),
     OperatorCall("Overtaken", "overtaken", OvertakenPage),
-    OperatorCall("History", "history", HistoryPage, attempt_s=LOOK_S),
-    OperatorCall("Explain", "explain", ExplainView, attempt_s=LOOK_S),
+    OperatorCall("History", "history", HistoryPage, attempt_s=SCAN_S),
+    OperatorCall("Explain", "explain", ExplainView, attempt_s=SCAN_S),
     OperatorCall("AddSchedule", "add_schedule", None, "is_new", is_change=True),
     OperatorCall("ChangeSchedule", "change_schedule", is_change=True),
     OperatorCall("Schedules", "schedules", SchedulesPage),
     OperatorCall("Queues", "queues", QueuesView),
-    OperatorCall("Unfinished", "unfinished", UnfinishedPage, attempt_s=LOOK_S),
-    OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=LOOK_S, is_change=True),
+    OperatorCall("Unfinished", "unfinished", UnfinishedPage, attempt_s=SCAN_S),
+    OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=SCAN_S, is_change=True),
 )
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in _TABLE}
 # The dataclasses that appear in requests.

@@ -30,17 +30,17 @@ if TYPE_CHECKING:
 
 CONNECT_S = 2.0
 TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its work without the GIL
-DIAL_EVERY_S = 30.0  # retry interval for an unreachable port
+CONNECT_EVERY_S = 30.0  # retry interval for an unreachable port
 RECEIVE_BYTES = 65_536
 CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
 @dataclass(slots=True)
-class _Node:
+class _NodeLink:
     """The connection to one node. `submitted_s` is the time of the last submit to it."""
 
     submitted_s: float = field(default_factory=time.monotonic)
-    dialled_s: float = 0.0
+    connect_attempt_s: float = 0.0
     link: Any = None
     is_closed: bool = False
     busy: threading.Lock = field(default_factory=threading.Lock)
@@ -49,20 +49,20 @@ class _Node:
         """Return whether to connect now. The first submit never connects, because many programs exit after it."""
         now = time.monotonic()
         before, self.submitted_s = self.submitted_s, now
-        is_often = now - before < IDLE_S
-        if self.link is not None or not is_often or now - self.dialled_s < DIAL_EVERY_S:
+        is_frequent = now - before < IDLE_S
+        if self.link is not None or not is_frequent or now - self.connect_attempt_s < CONNECT_EVERY_S:
             return False
         if not answer.HasField("submit_port"):
             return False
-        self.dialled_s = now
+        self.connect_attempt_s = now
         return True
 
-    def may_carry(self, request: pb.SubmitRequest) -> bool:
+    def try_acquire(self, request: pb.SubmitRequest) -> bool:
         """Return whether the connection can take this request. If so, `busy` has been acquired."""
         return self.link is not None and len(request.tasks) <= TASKS_MAX and self.busy.acquire(blocking=False)
 
     @contextlib.contextmanager
-    def carrying(self, address: str) -> Iterator[Any]:
+    def in_use(self, address: str) -> Iterator[Any]:
         """Yield the connection, or None if it was idle for too long. Raises `Unavailable` on a timeout.
 
         Any error drops the connection, so that a late response cannot be mistaken for that of the next request.
@@ -86,7 +86,7 @@ class _Node:
 
     def drop(self) -> None:
         link, self.link = self.link, None
-        self.dialled_s = 0.0
+        self.connect_attempt_s = 0.0
         if link is not None:
             link.close()
 
@@ -96,32 +96,32 @@ class SubmitLinks:
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._nodes: dict[str, _Node] = {}
+        self._nodes: dict[str, _NodeLink] = {}
 
     def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
         """Return the response, or None if the caller must use gRPC. Raises the same errors as a gRPC call."""
         node, frame = self._nodes.get(address), None
-        if node is not None and node.may_carry(request):
-            with node.carrying(address) as link:
-                frame = link and link.exchange(_asked(request, timeout_s), timeout_s)
-        return None if frame is None else _answer(address, frame)
+        if node is not None and node.try_acquire(request):
+            with node.in_use(address) as link:
+                frame = link and link.exchange(_request_frame(request, timeout_s), timeout_s)
+        return None if frame is None else _parse_response(address, frame)
 
     def learn(self, address: str, answer: pb.SubmitResponse) -> None:
         """Note a gRPC response, and connect to the submit port that it advertises if submits are frequent."""
         node = self._nodes.get(address)
         if node is None:
-            self._nodes[address] = _Node()
+            self._nodes[address] = _NodeLink()
         elif node.wants_link(answer):
-            dial = threading.Thread(
-                target=self._dial, args=(address, node, answer.submit_port), name="quorate-submit-port", daemon=True
+            attempt = threading.Thread(
+                target=self._connect, args=(address, node, answer.submit_port), name="quorate-submit-port", daemon=True
             )
-            dial.start()
+            attempt.start()
 
-    def _dial(self, address: str, node: _Node, port: pb.SubmitPort) -> None:
+    def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
             link = _Link(_host(address), port.port, _tls(self._access))
             try:
-                link.introduce(port.proof, _token(self._access))
+                link.handshake(port.proof, _token(self._access))
             except BaseException:
                 link.close()
                 raise
@@ -147,9 +147,9 @@ class _Link:
         self._reader = FrameReader()
         self.close = finalize(self, self._socket.close)  # also runs if the client is never closed
 
-    def introduce(self, proof: bytes, token: bytes) -> None:
+    def handshake(self, proof: bytes, token: bytes) -> None:
         _check_greeting(self._receive(CONNECT_S), proof)
-        _check_welcome(self.exchange(Frame(OK, 0, token), CONNECT_S))
+        _check_token_accepted(self.exchange(Frame(OK, 0, token), CONNECT_S))
 
     def exchange(self, frame: Frame, timeout_s: float) -> Frame:
         self._socket.settimeout(timeout_s)
@@ -172,27 +172,27 @@ class AsyncSubmitLinks:
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Node]] = WeakKeyDictionary()
-        self._dials: set[asyncio.Task[None]] = set()
+        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _NodeLink]] = WeakKeyDictionary()
+        self._connecting: set[asyncio.Task[None]] = set()
 
     async def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
         node, frame = self._by_loop.get(asyncio.get_running_loop(), {}).get(address), None
-        if node is not None and node.may_carry(request):
-            with node.carrying(address) as link:
-                frame = link and await link.exchange(_asked(request, timeout_s), timeout_s)
-        return None if frame is None else _answer(address, frame)
+        if node is not None and node.try_acquire(request):
+            with node.in_use(address) as link:
+                frame = link and await link.exchange(_request_frame(request, timeout_s), timeout_s)
+        return None if frame is None else _parse_response(address, frame)
 
     def learn(self, address: str, answer: pb.SubmitResponse) -> None:
         nodes = self._by_loop.setdefault(asyncio.get_running_loop(), {})
         node = nodes.get(address)
         if node is None:
-            nodes[address] = _Node()
+            nodes[address] = _NodeLink()
         elif node.wants_link(answer):
-            dial = asyncio.create_task(self._dial(address, node, answer.submit_port), name="quorate-submit-port")
-            self._dials.add(dial)
-            dial.add_done_callback(self._dials.discard)
+            attempt = asyncio.create_task(self._connect(address, node, answer.submit_port), name="quorate-submit-port")
+            self._connecting.add(attempt)
+            attempt.add_done_callback(self._connecting.discard)
 
-    async def _dial(self, address: str, node: _Node, port: pb.SubmitPort) -> None:
+    async def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
             async with asyncio.timeout(CONNECT_S):
                 host, tls = _host(address), _tls(self._access)
@@ -200,7 +200,7 @@ class AsyncSubmitLinks:
                     _AsyncLink, host, port.port, ssl=tls, server_hostname=host if tls else None
                 )
                 try:
-                    await link.introduce(port.proof, _token(self._access))
+                    await link.handshake(port.proof, _token(self._access))
                 except BaseException:
                     link.close()
                     raise
@@ -208,10 +208,10 @@ class AsyncSubmitLinks:
 
     async def close(self) -> None:
         """Close the connections of the running event loop."""
-        dials = [dial for dial in self._dials if dial.get_loop() is asyncio.get_running_loop()]
-        for dial in dials:
-            dial.cancel()
-        await asyncio.gather(*dials, return_exceptions=True)
+        attempts = [attempt for attempt in self._connecting if attempt.get_loop() is asyncio.get_running_loop()]
+        for attempt in attempts:
+            attempt.cancel()
+        await asyncio.gather(*attempts, return_exceptions=True)
         for node in self._by_loop.pop(asyncio.get_running_loop(), {}).values():
             node.drop()
 
@@ -240,9 +240,9 @@ class _AsyncLink(asyncio.Protocol):
             self._next.set_exception(ConnectionResetError("the node has closed the connection"))
             self._next.exception()  # mark it as retrieved, in case it is never awaited
 
-    async def introduce(self, proof: bytes, token: bytes) -> None:
+    async def handshake(self, proof: bytes, token: bytes) -> None:
         _check_greeting(await self._next, proof)
-        _check_welcome(await self.exchange(Frame(OK, 0, token), CONNECT_S))
+        _check_token_accepted(await self.exchange(Frame(OK, 0, token), CONNECT_S))
 
     async def exchange(self, frame: Frame, timeout_s: float) -> Frame:
         assert self._transport is not None
@@ -258,11 +258,11 @@ class _AsyncLink(asyncio.Protocol):
             self._transport.abort()
 
 
-def _asked(request: pb.SubmitRequest, timeout_s: float) -> Frame:
+def _request_frame(request: pb.SubmitRequest, timeout_s: float) -> Frame:
     return Frame(OK, max(1, int(timeout_s * 1000)), request.SerializeToString())
 
 
-def _answer(address: str, frame: Frame) -> pb.SubmitResponse:
+def _parse_response(address: str, frame: Frame) -> pb.SubmitResponse:
     if frame.code == OK:
         return pb.SubmitResponse.FromString(frame.message)
     retry_after_s = frame.after_ms / 1000 if frame.after_ms else None
@@ -275,7 +275,7 @@ def _check_greeting(frame: Frame, proof: bytes) -> None:
         raise ValueError("a different process is listening on the submit port")
 
 
-def _check_welcome(frame: Frame) -> None:
+def _check_token_accepted(frame: Frame) -> None:
     if frame.code != OK:
         raise ValueError(frame.message.decode("utf-8", "replace"))
 

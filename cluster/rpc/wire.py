@@ -64,7 +64,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         return NewTask(
             handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
         )
-    given = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
+    values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
     return NewTask(
         handler=message.handler,
         arguments=arguments,
@@ -73,7 +73,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         unsure=tuple(unsure),
         trace=message.trace,
         metadata=message.metadata,
-        **given,
+        **values,
     )
 
 
@@ -95,8 +95,8 @@ def submitted_from_message(message: pb.Submitted) -> Submitted:
 
 
 def status_to_message(value: TaskStatus) -> pb.TaskStatus:
-    told = value.progress
-    progress = None if told is None else pb.Progress(done=told.done, total=told.total, note=told.note)
+    report = value.progress
+    progress = None if report is None else pb.Progress(done=report.done, total=report.total, note=report.note)
     result, zones = (None, b"") if value.result is None else split_zones(value.result)
     return pb.TaskStatus(
         key=value.key,

@@ -41,10 +41,10 @@ def check_count(items: Sized, context: CallContext) -> None:
         refuse(context, f"{len(items)} tasks in one call: send 1 to {wire.TASKS_MAX}")
 
 
-def _check_names(request: Any, context: CallContext) -> None:
-    chosen = request.filter
-    if chosen.keys or chosen.places:
-        check_count([*chosen.keys, *chosen.places], context)
+def _check_dead_filter(request: Any, context: CallContext) -> None:
+    dead_filter = request.filter
+    if dead_filter.keys or dead_filter.places:
+        check_count([*dead_filter.keys, *dead_filter.places], context)
 
 
 def _check_member(request: Any, context: CallContext) -> None:
@@ -57,7 +57,7 @@ def _check_member(request: Any, context: CallContext) -> None:
         )
 
 
-def _check_some_keys(request: Any, context: CallContext) -> None:
+def _check_optional_keys(request: Any, context: CallContext) -> None:
     """Check the number of keys. An empty list is allowed and selects all tasks."""
     if request.keys:
         check_count(request.keys, context)
@@ -71,16 +71,16 @@ CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # by the name of t
     "AddMember": _check_member,
     "RemoveMember": _check_member,
     "SessionEnded": _check_member,
-    "Dead": _check_names,
-    "SettleDead": _check_names,
-    "Doubts": _check_some_keys,
+    "Dead": _check_dead_filter,
+    "SettleDead": _check_dead_filter,
+    "Doubts": _check_optional_keys,
     "ResolveDoubts": _check_keys,
     "RunNow": _check_keys,
 }
 
 
-def refuse(context: CallContext, sentence: str) -> NoReturn:
-    context.abort(grpc.StatusCode.INVALID_ARGUMENT, sentence)
+def refuse(context: CallContext, message: str) -> NoReturn:
+    context.abort(grpc.StatusCode.INVALID_ARGUMENT, message)
     raise AssertionError("abort raises")
 
 
@@ -89,16 +89,16 @@ def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
     try:
         return work()
     except Unavailable as error:
-        code, sentence = grpc.StatusCode.UNAVAILABLE, str(error)
+        code, message = grpc.StatusCode.UNAVAILABLE, str(error)
     except Exhausted as error:
-        code, sentence = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
+        code, message = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
         context.set_trailing_metadata(((wire.RETRY_AFTER, f"{error.retry_after_s:.3f}"),))
     except (Refused, ConsensusError) as error:
         # The ledger also refuses when it has no quorum, is overloaded or is stopping: the client must try another node.
         is_temporary = isinstance(error, ConsensusError) and not isinstance(error, InvalidArgument)
-        code, sentence = grpc.StatusCode.UNAVAILABLE if is_temporary else grpc.StatusCode.INVALID_ARGUMENT, str(error)
+        code, message = grpc.StatusCode.UNAVAILABLE if is_temporary else grpc.StatusCode.INVALID_ARGUMENT, str(error)
     except Exception as error:
         _log.exception("api_call_failed")
-        code, sentence = grpc.StatusCode.INTERNAL, f"the node failed: {type(error).__name__}: {error}"
-    context.abort(code, sentence)
+        code, message = grpc.StatusCode.INTERNAL, f"the node failed: {type(error).__name__}: {error}"
+    context.abort(code, message)
     raise AssertionError("abort raises")

@@ -21,7 +21,7 @@ from quorate.executor.system.loopback import is_loopback
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 SCHEME = "Bearer "
-OWN = "/quorate.v1.Quorate/"
+METHOD_PREFIX = "/quorate.v1.Quorate/"
 
 _log = logging.getLogger(__name__)
 
@@ -64,13 +64,13 @@ class Guard:
             return None
         caller = caller_of(token, self.callers)
         if caller is None:
-            return grpc.StatusCode.UNAUTHENTICATED, _unknown(token)
+            return grpc.StatusCode.UNAUTHENTICATED, _unauthenticated_message(token)
         if caller.role < needed:
-            sentence = (
+            message = (
                 f"permission denied: {caller.name} has the role {caller.role.name.lower()}, but {call} requires "
                 f"{needed.name.lower()}"
             )
-            return grpc.StatusCode.PERMISSION_DENIED, sentence
+            return grpc.StatusCode.PERMISSION_DENIED, message
         if needed is Role.OPERATE:
             _log.info("operator_called call=%s who=%s", call, caller.name)
         return None
@@ -82,22 +82,22 @@ class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # its stub
 
     def intercept_service(self, continuation: Callable[[Any], Any], handler_call_details: Any) -> Any:
         method = str(handler_call_details.method)
-        if not method.startswith(OWN):
+        if not method.startswith(METHOD_PREFIX):
             return continuation(handler_call_details)
-        shown = str(dict(handler_call_details.invocation_metadata).get("authorization", ""))
-        refusal = self._guard.refusal(method.removeprefix(OWN), shown.removeprefix(SCHEME))
-        return continuation(handler_call_details) if refusal is None else _refusing(*refusal)
+        header = str(dict(handler_call_details.invocation_metadata).get("authorization", ""))
+        refusal = self._guard.refusal(method.removeprefix(METHOD_PREFIX), header.removeprefix(SCHEME))
+        return continuation(handler_call_details) if refusal is None else _refusing_handler(*refusal)
 
 
-def _unknown(shown: str) -> str:
-    if not shown:
+def _unauthenticated_message(token: str) -> str:
+    if not token:
         return "this node requires a token: set QUORATE_TOKEN, or pass Client(token=...)"
     return "this node does not know the token: check QUORATE_TOKEN or Client(token=...)"
 
 
-def _refusing(code: grpc.StatusCode, sentence: str) -> Any:
+def _refusing_handler(code: grpc.StatusCode, message: str) -> Any:
     def refuse(_request: Any, context: grpc.ServicerContext) -> None:
-        context.abort(code, sentence)
+        context.abort(code, message)
 
     return grpc.unary_unary_rpc_method_handler(refuse)
 
@@ -109,10 +109,12 @@ def _credentials(
     if not settings.api_tls or settings.tls_dir is None:
         return None, None
     files = TlsFiles.of_node(settings.tls_dir, settings.listen)
-    asks = not with_tokens
+    needs_client_certificate = not with_tokens
     try:
-        credentials = RenewedCredentials(files.ca, files.certificate, files.key, asks=asks).credentials()
-        return credentials, RenewedContext(files, asks=asks)
+        credentials = RenewedCredentials(
+            files.ca, files.certificate, files.key, asks=needs_client_certificate
+        ).credentials()
+        return credentials, RenewedContext(files, asks=needs_client_certificate)
     except ExecutorError as error:
         raise SettingsError(f"--api-tls: {error}") from None
 

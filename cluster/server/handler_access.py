@@ -21,14 +21,14 @@ LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}
 
 def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, OwnNode]:
     """Return a guard that also admits this node's handlers, and the address and credentials that they need."""
-    own = OwnNode(api=_address(settings))
+    access = OwnNode(api=_address(settings))
     if guard.callers:
-        own = replace(own, token=secrets.token_hex(32))
-        guard = replace(guard, callers=(*guard.callers, Caller(CALLER, Role.SUBMIT, own.token)))
+        access = replace(access, token=secrets.token_hex(32))
+        guard = replace(guard, callers=(*guard.callers, Caller(CALLER, Role.SUBMIT, access.token)))
     if settings.api_tls and settings.tls_dir is not None:
         files = TlsFiles.of_node(settings.tls_dir.absolute(), settings.listen)  # a handler may change its directory
-        own = replace(own, ca=str(files.ca), certificate="" if own.token else str(files.certificate))
-    return guard, own
+        access = replace(access, ca=str(files.ca), certificate="" if access.token else str(files.certificate))
+    return guard, access
 
 
 def _address(settings: NodeSettings) -> str:

@@ -11,15 +11,15 @@ from collections.abc import Callable
 import grpc
 
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"  # HealthCheckResponse: field 1, a number
-OWN = "quorate.v1.Quorate"
+SERVICE = "quorate.v1.Quorate"
 
 
 def health_service(is_ready: Callable[[], bool]) -> grpc.GenericRpcHandler[bytes, bytes]:
-    """Return a handler that reports readiness for the whole server and for the service `OWN`."""
+    """Return a handler that reports readiness for the whole server and for the service `SERVICE`."""
 
     def check(request: bytes, context: grpc.ServicerContext) -> bytes:
-        if request[2:] not in (b"", OWN.encode()):  # HealthCheckRequest: field 1, a length-prefixed string
-            context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service: use {OWN} or an empty name")
+        if request[2:] not in (b"", SERVICE.encode()):  # HealthCheckRequest: field 1, a length-prefixed string
+            context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service: use {SERVICE} or an empty name")
         return SERVING if is_ready() else NOT_SERVING
 
     handler = grpc.unary_unary_rpc_method_handler(check)  # without serializers, so messages are raw bytes

@@ -14,24 +14,24 @@ class RenewedContext:
     """Keeps the old certificate if the new files cannot be used. `asks` makes client certificates mandatory."""
 
     def __init__(self, files: TlsFiles, *, asks: bool = False) -> None:
-        self._files, self._asks, self._seen = files, asks, files.contents()
-        self._context = self._made()
+        self._files, self._needs_client_certificate, self._contents = files, asks, files.contents()
+        self._context = self._load()
 
     def context(self) -> ssl.SSLContext:
         """Return the context for a new connection."""
         try:
-            seen = self._files.contents()
-            if seen != self._seen:
-                self._seen, self._context = seen, self._made()
+            contents = self._files.contents()
+            if contents != self._contents:
+                self._contents, self._context = contents, self._load()
         except (OSError, ssl.SSLError) as error:
             _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
         return self._context
 
-    def _made(self) -> ssl.SSLContext:
+    def _load(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.load_cert_chain(self._files.certificate, self._files.key)
-        if self._asks:
+        if self._needs_client_certificate:
             context.verify_mode = ssl.CERT_REQUIRED
             context.load_verify_locations(self._files.ca)
         return context

@@ -49,7 +49,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     def submit(self, request: pb.SubmitRequest, context: CallContext) -> pb.SubmitResponse:
         check_count(request.tasks, context)
         tasks = [wire.task_from_message(message) for message in request.tasks]
-        answers = answer(context, lambda: _some_accepted(self._api.submit(tasks, timeout_s=left_s(context))))
+        answers = answer(context, lambda: _raise_if_all_exhausted(self._api.submit(tasks, timeout_s=left_s(context))))
         return wire.submitted_to_message(answers)
 
     def Reserve(self, request: pb.ReserveRequest, context: grpc.ServicerContext) -> pb.ReserveResponse:
@@ -112,7 +112,7 @@ def _has_deadline(function: Callable[..., Any]) -> bool:
     return "timeout_s" in signature(function).parameters
 
 
-def _answering(name: str, call: OperatorCall) -> Callable[..., Any]:
+def _operator_method(name: str, call: OperatorCall) -> Callable[..., Any]:
     """Return the servicer method for one operator call."""
     check = CHECKS.get(name)
 
@@ -131,10 +131,10 @@ def _answering(name: str, call: OperatorCall) -> Callable[..., Any]:
 
 
 for _name, _call in CALLS.items():
-    setattr(Servicer, _name, _answering(_name, _call))
+    setattr(Servicer, _name, _operator_method(_name, _call))
 
 
-def _some_accepted(answers: list[Submitted]) -> list[Submitted]:
+def _raise_if_all_exhausted(answers: list[Submitted]) -> list[Submitted]:
     """Return `answers`, or raise `Exhausted` if backpressure rejected every task."""
     if any(answer.code != "resource-exhausted" for answer in answers):
         return answers

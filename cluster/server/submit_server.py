@@ -25,25 +25,25 @@ from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.errors import SettingsError
 
 CONNECTIONS_MAX = 256  # further clients submit over gRPC
-HELLO_S = 5.0
-REST_S = 2 * IDLE_S  # idle timeout; longer than the client's, so that the client gives up first
-AGAIN_S = 0.1  # pause after a failed accept, such as for lack of file descriptors
+HANDSHAKE_S = 5.0
+IDLE_TIMEOUT_S = 2 * IDLE_S  # longer than the client's, so that the client gives up first
+ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for lack of file descriptors
 RECEIVE_BYTES = 65_536
 
 _log = logging.getLogger(__name__)
 
 
 class SubmitServer:
-    """Listens at `address`, where port 0 means any free port. It advertises `called_port`, or the bound port if 0."""
+    """Listens at `address`, where port 0 means any free port. If `advertised_port` is 0, it is the bound port."""
 
     def __init__(
         self,
         submit: Callable[[pb.SubmitRequest, CallContext], pb.SubmitResponse],
         address: str,
-        called_port: int,
+        advertised_port: int,
         guard: Guard,
     ) -> None:
-        self._submit, self._address, self._called_port, self._guard = submit, address, called_port, guard
+        self._submit, self._address, self._advertised_port, self._guard = submit, address, advertised_port, guard
         self._proof = secrets.token_bytes(PROOF_BYTES)
         self._listener: socket.socket | None = None
         self._connections: set[socket.socket] = set()
@@ -56,10 +56,10 @@ class SubmitServer:
         """
         host, _, port = self._address.rpartition(":")
         try:
-            family, _, _, _, place = socket.getaddrinfo(
+            family, _, _, _, socket_address = socket.getaddrinfo(
                 host.strip("[]"), int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
             )[0]
-            listener = socket.create_server(place[:2], family=family)
+            listener = socket.create_server(socket_address[:2], family=family)
         except OSError as error:
             if int(port) == 0:
                 _log.warning("no_submit_port host=%s why=%s: clients will submit over gRPC", host, error.strerror)
@@ -70,7 +70,7 @@ class SubmitServer:
             ) from None
         self._listener = listener
         threading.Thread(target=self._accept, args=(listener,), name="submit-port", daemon=True).start()
-        return pb.SubmitPort(port=self._called_port or listener.getsockname()[1], proof=self._proof)
+        return pb.SubmitPort(port=self._advertised_port or listener.getsockname()[1], proof=self._proof)
 
     def stop(self) -> None:
         """Stop accepting submits. Those in progress are still answered. Idempotent."""
@@ -91,7 +91,7 @@ class SubmitServer:
             except OSError as error:
                 if self._listener is listener:
                     _log.warning("submit_port_cannot_accept why=%s", error.strerror)
-                    time.sleep(AGAIN_S)
+                    time.sleep(ACCEPT_RETRY_S)
                 continue
             if len(self._connections) >= CONNECTIONS_MAX:
                 connection.close()
@@ -102,13 +102,13 @@ class SubmitServer:
     def _serve(self, connection: socket.socket) -> None:
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            connection.settimeout(HELLO_S)
+            connection.settimeout(HANDSHAKE_S)
             link = connection
             if self._guard.context is not None:
                 link = self._guard.context.context().wrap_socket(connection.dup(), server_side=True)
             with link:
-                if self._welcomes(link):
-                    link.settimeout(REST_S)
+                if self._handshake(link):
+                    link.settimeout(IDLE_TIMEOUT_S)
                     self._answer_all(link)
         except (OSError, ValueError) as error:  # the client disconnected, was idle for too long, or broke the protocol
             _log.debug("submit_connection_ended why=%s", error)
@@ -116,7 +116,8 @@ class SubmitServer:
             self._connections.discard(connection)
             connection.close()
 
-    def _welcomes(self, link: socket.socket) -> bool:
+    def _handshake(self, link: socket.socket) -> bool:
+        """Send the proof, check the client's token, and return whether it may submit."""
         link.sendall(Frame(OK, 0, self._proof).encode())
         hello = _receive(link, FrameReader(TOKEN_BYTES_MAX))
         if hello is None:
@@ -147,11 +148,11 @@ class _Call:
     """The `CallContext` of one request on the submit port."""
 
     def __init__(self, timeout_s: float) -> None:
-        self._until = time.monotonic() + timeout_s
+        self._deadline = time.monotonic() + timeout_s
         self.code, self.details, self.retry_after_s = grpc.StatusCode.UNKNOWN, "", 0.0
 
     def time_remaining(self) -> float:
-        return max(0.0, self._until - time.monotonic())
+        return max(0.0, self._deadline - time.monotonic())
 
     def set_trailing_metadata(self, trailing_metadata: Any, /) -> None:
         ((_, retry_after_s),) = trailing_metadata

@@ -21,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 
 class AbsentHandlers:
-    """One thread calls `look`. `loaded` is the executor's current mapping of handlers.
+    """The stored handler names. One thread calls `look`. `loaded` is the executor's live mapping of handlers.
 
     Attributes:
         days: The handlers that were stored before the restart and have not been loaded since, each with the day on
@@ -41,15 +41,15 @@ class AbsentHandlers:
         self.look()
 
     def look(self) -> None:
-        """Follow the loaded handlers, and store their names if anything has changed."""
+        """Compare the stored names with the loaded handlers, and rewrite the file if they differ."""
         today, loaded = int(time.time()) // DAY_S, dict(self._loaded)
         recent = {name: day for name, day in self.days.items() if today - day <= REMEMBERED_DAYS}
         self.days = {name: day for name, day in recent.items() if name not in loaded}
         known = {**self.days, **{name: today for name, handler in loaded.items() if handler.source.is_remote}}
         if known != self._stored:
-            self._stored, fresh = known, self._path.with_suffix(".new")
+            self._stored, temporary = known, self._path.with_suffix(".new")
             try:
-                fresh.write_text(json.dumps(known), encoding="utf-8")
-                fresh.replace(self._path)
+                temporary.write_text(json.dumps(known), encoding="utf-8")
+                temporary.replace(self._path)
             except OSError as error:
                 _log.warning("remote_handlers_not_stored path=%s why=%s", self._path, error)

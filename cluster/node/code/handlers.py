@@ -41,7 +41,7 @@ def sources_of(settings: NodeSettings) -> list[Source]:
 
 
 class NodeHandlers:
-    """The node's handler sources. The housekeeping thread calls `follow`; any thread may call the other methods."""
+    """The node's handler sources. One thread calls `set_disabled`; any thread may call the other methods."""
 
     def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Callable[[BaseException], None]) -> None:
         self._name, self._settings, self._executor = settings.name, settings, executor
@@ -49,7 +49,7 @@ class NodeHandlers:
         self._lock = threading.Lock()
         self._disabled: dict[str, Source] = {}  # the version to load when each is enabled again
         self._reloaded: dict[str, Source] = {}  # the latest reload of each source, which may have been rejected
-        self._forbidden: frozenset[str] = frozenset()
+        self._disabled_names: frozenset[str] = frozenset()
         self._plugins: PluginDirectory | None = None
         if settings.plugins is not None:
             self._plugins = PluginDirectory(
@@ -66,7 +66,7 @@ class NodeHandlers:
         if self._plugins is not None:
             self._plugins.load_all()
 
-    def require_promises(self) -> None:
+    def check_guarantees(self) -> None:
         """Raise `SettingsError` if a handler that declares no guarantee cannot provide the cluster's default."""
         for each in self._executor.handlers.values():
             try:
@@ -74,7 +74,7 @@ class NodeHandlers:
             except HandlerError as error:
                 raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', but {error}") from error
 
-    def let_workers_in(self) -> None:
+    def listen_for_workers(self) -> None:
         """Listen for remote workers, if `workers_listen` is set."""
         settings = self._settings
         if settings.workers_listen is None:
@@ -105,7 +105,7 @@ class NodeHandlers:
 
     def load(self, source: Source) -> None:
         with self._lock:
-            if source.name in self._forbidden:
+            if source.name in self._disabled_names:
                 self._disabled[source.name] = source
             else:
                 self._executor.load(source, trial=not self._settings.no_rollback)
@@ -115,21 +115,21 @@ class NodeHandlers:
             self._disabled.pop(name, None)
             self._executor.unload(name)
 
-    def follow(self, forbidden: frozenset[str]) -> None:
-        """Disable exactly the sources in `forbidden`, and enable all others."""
+    def set_disabled(self, names: frozenset[str]) -> None:
+        """Disable exactly the sources in `names`, and enable all others."""
         with self._lock:
-            if forbidden == self._forbidden:
+            if names == self._disabled_names:
                 return
             known = {each.source.name: each for each in self._executor.sources()}
-            for name in forbidden - self._forbidden:
+            for name in names - self._disabled_names:
                 if name in known:
                     self._disabled[name] = known[name].source
                     self._executor.unload(name)
-            for name in self._forbidden - forbidden:
+            for name in self._disabled_names - names:
                 source = self._disabled.pop(name, None)
                 if source is not None:
                     self._executor.load(source)
-            self._forbidden = forbidden
+            self._disabled_names = names
 
     def reload(self, name: str) -> HandlersView:
         """Reload the named source, or all if `name` is empty, in new processes. Raises `Refused` if none matches.
@@ -156,8 +156,8 @@ class NodeHandlers:
         with self._lock:
             last = self._reloaded.get(current.name, current)
             is_same_source = replace(last, version=current.version) == current  # a plugin may have been replaced
-            self._reloaded[current.name] = fresh = (last if is_same_source else current).again()
-            return fresh
+            self._reloaded[current.name] = version = (last if is_same_source else current).again()
+            return version
 
     def view(self) -> HandlersView:
         loaded = [

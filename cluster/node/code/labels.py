@@ -1,7 +1,8 @@
 """Exchanges lane labels between this node's executor and the ledger (shell).
 
-The `labels` thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new
-labels once a second. Without a quorum nothing is proposed, and tasks are routed by the labels already known.
+A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. The `labels`
+thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new labels once
+a second. Without a quorum nothing is proposed, and tasks are routed by the labels already known.
 """
 
 from __future__ import annotations
@@ -18,10 +19,10 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane
 
-NEWS_EVERY_S = 1.0  # at most one command of up to 32 labels
-TURN_S = 0.1  # table changes within this time are handled together
-TELL_S = 2.0
-AGAIN_S = 5.0  # after a failed proposal
+PROPOSE_EVERY_S = 1.0  # at most one command of up to 32 labels
+BATCH_S = 0.1  # table changes within this time are handled together
+COMMAND_TIMEOUT_S = 2.0
+RETRY_S = 5.0  # after a failed proposal
 
 _log = logging.getLogger(__name__)
 
@@ -38,7 +39,7 @@ class ClusterLabels:
         self._node = node
         self._lanes: Mapping[tuple[str, str], Lane] = {}  # replaced as a whole
         self._routing: list[Label] = []
-        self._seen: Rows | None = None
+        self._applied_rows: Rows | None = None
         self._handlers: Mapping[str, Handler] = {}
         self._thread = WatchedThread("labels", self._run, failed)
 
@@ -49,7 +50,7 @@ class ClusterLabels:
     def stop(self) -> None:
         self._thread.stopping.set()
         self._has_changed.set()
-        self._thread.stop(TELL_S + NEWS_EVERY_S)
+        self._thread.stop(COMMAND_TIMEOUT_S + PROPOSE_EVERY_S)
 
     def lane_for(self, handler: str, kind: str) -> Lane:
         """Return a task's lane: the declared one, else the learned one, else the default for the handler's type."""
@@ -62,19 +63,19 @@ class ClusterLabels:
         return Lane(lane_of(None, is_async=declared is not None and declared.is_async))
 
     def _run(self) -> None:
-        tell_at = time.monotonic() + NEWS_EVERY_S
-        while not self._thread.stopping.wait(TURN_S):
-            self._has_changed.wait(max(0.0, tell_at - time.monotonic()))
+        propose_at = time.monotonic() + PROPOSE_EVERY_S
+        while not self._thread.stopping.wait(BATCH_S):
+            self._has_changed.wait(max(0.0, propose_at - time.monotonic()))
             self._has_changed.clear()
-            self._follow()
-            if time.monotonic() >= tell_at and not self._thread.stopping.is_set():
-                tell_at = time.monotonic() + (NEWS_EVERY_S if self._tell() else AGAIN_S)
+            self._update_executor()
+            if time.monotonic() >= propose_at and not self._thread.stopping.is_set():
+                propose_at = time.monotonic() + (PROPOSE_EVERY_S if self._propose() else RETRY_S)
 
-    def _follow(self) -> None:
+    def _update_executor(self) -> None:
         rows = self.table.rows
-        if rows is self._seen:
+        if rows is self._applied_rows:
             return
-        self._seen = rows
+        self._applied_rows = rows
         routing = routing_labels(rows)
         if routing == self._routing:
             return
@@ -93,16 +94,16 @@ class ClusterLabels:
         self._lanes = {(label.handler, label.kind): label.lane for label in routing}
         self._executor.tell(routing)
 
-    def _tell(self) -> bool:
+    def _propose(self) -> bool:
         """Propose new labels and, on the leader, remove those of former members. Return False if that failed."""
-        news = labels_to_replicate(self._executor.labels(), reported_by(self.table.rows, self._node))
-        commands = [learn(self._node, news)] if news else []
-        gone = {key.node for key in self.table.rows} - set(self._keys.nodes()) - {self._node}
-        if gone and self._keys.statistics().is_leader:
-            commands.append(forget(gone))
+        changed = labels_to_replicate(self._executor.labels(), reported_by(self.table.rows, self._node))
+        commands = [learn(self._node, changed)] if changed else []
+        former_nodes = {key.node for key in self.table.rows} - set(self._keys.nodes()) - {self._node}
+        if former_nodes and self._keys.statistics().is_leader:
+            commands.append(forget(former_nodes))
         try:
             for command in commands:
-                self._keys.command(command, timeout_s=TELL_S)
+                self._keys.command(command, timeout_s=COMMAND_TIMEOUT_S)
         except (NoQuorum, OutcomeUnknown) as error:
             _log.debug("labels_not_told why=%s", error)  # a missing quorum is reported elsewhere
             return False

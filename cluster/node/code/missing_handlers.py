@@ -19,35 +19,35 @@ from quorate.cluster.values.views import HandlersView, RenameView, WaitingView
 
 
 class MissingHandlers:
-    """Thread-safe. `own` are this node's handlers, and `seen` returns the latest count of the backlog."""
+    """Finds and renames missing handlers. Thread-safe. `backlog` returns the latest count of the cluster's backlog."""
 
     def __init__(
         self,
         others: OtherNodes,
         changes: OperatorChanges,
         *,
-        own: Collection[str],
+        local_handlers: Collection[str],
         rules: Callable[[], OperatorRules],
-        seen: Callable[[], ClusterBacklog],
+        backlog: Callable[[], ClusterBacklog],
     ) -> None:
         self._others, self._changes = others, changes
-        self._own, self._rules, self._seen = own, rules, seen
+        self._local_handlers, self._rules, self._backlog = local_handlers, rules, backlog
 
     def is_known(self, handler: str) -> bool:
-        return handler in self._own or self._others.directory().has(handler)
+        return handler in self._local_handlers or self._others.directory().has(handler)
 
     @property
     def counters(self) -> dict[str, int]:
         """`missing_handler` is the cluster-wide number of tasks that wait for a handler that no node has."""
         return {"missing_handler": sum(self._waiting()[0].values())}
 
-    def shown(self, view: HandlersView) -> HandlersView:
+    def add_to_view(self, view: HandlersView) -> HandlersView:
         """Return `view` with the waiting tasks and the renames added."""
-        waiting, is_all = self._waiting()
+        waiting, is_complete = self._waiting()
         return replace(
             view,
             waiting=tuple(WaitingView(handler=name, tasks=count) for name, count in waiting.items()),
-            is_all_waiting=is_all,
+            is_all_waiting=is_complete,
             renames=tuple(
                 RenameView(old=one.old, new=one.new, who=one.who, at_ms=one.at_ms)
                 for _, one in sorted(self._rules().renames.items())
@@ -60,11 +60,12 @@ class MissingHandlers:
             while (found := self._rules().renames.get(old)) is not None:  # concurrent renames can leave two
                 self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
-        known = {*self._others.directory().handlers, *self._own}
+        known = {*self._others.directory().handlers, *self._local_handlers}
         if why := refuse_rename(self._rules().renames, old, new, known):
             raise Refused(why)
         self._changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
 
     def _waiting(self) -> tuple[dict[str, int], bool]:
-        seen = self._seen()
-        return {name: count for name, count in seen.missing.items() if not self.is_known(name)}, seen.is_complete
+        """Return the number of waiting tasks per missing handler, and whether all partitions were counted."""
+        backlog = self._backlog()
+        return {name: count for name, count in backlog.missing.items() if not self.is_known(name)}, backlog.is_complete

@@ -33,8 +33,8 @@ from quorate.cluster.values.timing import WhenDue
 from quorate.consensus import KeyService
 
 FIND_S = 3.0  # less than a client's timeout for one node
-FORGOTTEN_AFTER_S = 60.0
-KNOWN_MAX = 50_000  # cached due times; more than concurrent lookups can ask for
+IDLE_TIMEOUT_S = 60.0
+CACHE_KEYS_MAX = 50_000  # cached due times; more than concurrent lookups can ask for
 TRACEBACKS_CHARACTERS_MAX = 32 << 20  # in the cache
 
 _log = logging.getLogger(__name__)
@@ -43,7 +43,8 @@ _log = logging.getLogger(__name__)
 class Due(NamedTuple):
     """When a delayed record is due, in Unix milliseconds, and what happens then.
 
-    `error` and `traceback` are those of the previous attempt, if any. `replacement` is as from `replacement_of`.
+    `error` and `traceback` are those of the previous attempt, if any. `replacement` is the ledger value that is
+    bound if `early_runs.py` replaces this record.
     """
 
     at_ms: int
@@ -60,100 +61,103 @@ def is_confirmed(keys: KeyService, value: str) -> bool:
 
 
 class DelayLookup:
-    """Thread-safe. Only one lookup reads at a time, which bounds the cost. `is_confirmed` is as for `DelayFlow`."""
+    """Looks up delayed tasks by key. Thread-safe. Only one lookup reads at a time, which bounds the cost.
+
+    `is_confirmed(replacement)` returns whether a record has been replaced with a copy by `early_runs.py`.
+    """
 
     def __init__(
         self, kafka: KafkaAccess | str, prefix: str, is_confirmed: Callable[[str], bool] = lambda _value: False
     ) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
         self._is_confirmed = is_confirmed
-        self._reading = threading.Lock()
+        self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None
         self._reader: Consumer | None = None  # open only while lookups arrive
         self._index = KeyIndex()
-        self._known: OrderedDict[int, Due] = OrderedDict()  # the newest last
+        self._cache: OrderedDict[int, Due] = OrderedDict()  # the newest last
         self._absent: dict[int, float] = {}  # key -> start of a scan that missed it, for callers that were waiting
         self._pending: set[int] = set()
-        self._asked_at = math.inf
+        self._last_lookup_at = math.inf
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
         """Return the due times of those `keys` that are delayed, and whether the search was complete."""
         now = time.monotonic()
         deadline = now + min(timeout_s, FIND_S)
         self._pending.update(keys)  # the next scan also looks for these
-        if not self._reading.acquire(timeout=max(0.0, deadline - now)):
+        if not self._read_lock.acquire(timeout=max(0.0, deadline - now)):
             return {}, False
         try:
-            is_whole = True
-            if not all(self._is_known(key) or self._absent.get(key, 0.0) >= now for key in keys):
+            is_complete = True
+            if not all(self._is_cached(key) or self._absent.get(key, 0.0) >= now for key in keys):
                 wanted, self._pending = {*keys, *self._pending}, set()
-                is_whole = self._look_for(wanted, deadline)
+                is_complete = self._fill_cache(wanted, deadline)
             self._pending.difference_update(keys)
-            return {key: self._known[key] for key in keys if self._is_known(key)}, is_whole
+            return {key: self._cache[key] for key in keys if self._is_cached(key)}, is_complete
         finally:
-            self._reading.release()
+            self._read_lock.release()
 
     def records(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Delayed], bool]:
         """Return the record of each key's latest attempt, even an overdue one, and whether the search was complete."""
         deadline, found = time.monotonic() + min(timeout_s, FIND_S), dict[int, Delayed]()
 
-        def hear(key: int, delayed: Delayed) -> bool:
+        def keep_latest(key: int, delayed: Delayed) -> bool:
             found[key] = max(found.get(key, delayed), delayed, key=_recency)
             return False  # a replaced record stays valid if its replacement was never confirmed
 
-        if not keys or not self._reading.acquire(timeout=max(0.0, deadline - time.monotonic())):
+        if not keys or not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, not keys
         try:
-            return found, self._look(set(keys), hear, deadline)
+            return found, self._scan(set(keys), keep_latest, deadline)
         finally:
-            self._reading.release()
+            self._read_lock.release()
 
-    def forget(self) -> None:
+    def close_if_idle(self) -> None:
         """Drop the cache and close the Kafka clients if there was no recent lookup. Call this periodically."""
-        if time.monotonic() - self._asked_at > FORGOTTEN_AFTER_S and self._reading.acquire(blocking=False):
-            self._index, self._known, self._asked_at = KeyIndex(), OrderedDict(), math.inf
+        if time.monotonic() - self._last_lookup_at > IDLE_TIMEOUT_S and self._read_lock.acquire(blocking=False):
+            self._index, self._cache, self._last_lookup_at = KeyIndex(), OrderedDict(), math.inf
             for client in (self._reader, self._ends):
                 if client is not None:
                     client.close()
             self._reader = self._ends = None
-            self._reading.release()
+            self._read_lock.release()
 
-    def _look_for(self, keys: set[int], deadline: float) -> bool:
+    def _fill_cache(self, keys: set[int], deadline: float) -> bool:
         now = time.monotonic()
-        wanted = {key for key in keys if not self._is_known(key)}
+        wanted = {key for key in keys if not self._is_cached(key)}
         for key in wanted:
-            self._known.pop(key, None)
-        is_whole = self._look(set(wanted), self._cache, deadline)
+            self._cache.pop(key, None)
+        is_complete = self._scan(set(wanted), self._cache_due_time, deadline)
         self._absent = {key: at for key, at in self._absent.items() if at > now - FIND_S}
-        if is_whole:
-            self._absent |= dict.fromkeys(wanted - self._known.keys(), now)
-        characters = sum(len(due.traceback) for due in self._known.values())
-        while len(self._known) > KNOWN_MAX or characters > TRACEBACKS_CHARACTERS_MAX:
-            characters -= len(self._known.popitem(last=False)[1].traceback)
-        return is_whole
+        if is_complete:
+            self._absent |= dict.fromkeys(wanted - self._cache.keys(), now)
+        characters = sum(len(due.traceback) for due in self._cache.values())
+        while len(self._cache) > CACHE_KEYS_MAX or characters > TRACEBACKS_CHARACTERS_MAX:
+            characters -= len(self._cache.popitem(last=False)[1].traceback)
+        return is_complete
 
-    def _is_known(self, key: int) -> bool:
+    def _is_cached(self, key: int) -> bool:
         """Return whether a future due time is cached. A past one is stale, as the task may be waiting for a retry."""
-        due = self._known.get(key)
+        due = self._cache.get(key)
         return due is not None and due.at_ms > time.time() * 1000 and not self._is_confirmed(due.replacement)
 
-    def _look(self, missing: set[int], hear: Callable[[int, Delayed], bool], deadline: float) -> bool:
-        """Pass the records of `missing` keys to `hear`, which returns whether that key needs no further search."""
-        self._asked_at = time.monotonic()
+    def _scan(self, missing: set[int], on_record: Callable[[int, Delayed], bool], deadline: float) -> bool:
+        """Pass the records of `missing` keys to `on_record`, which returns whether that key needs no further search."""
+        self._last_lookup_at = time.monotonic()
         try:
-            reader = self._reader = self._reader or self._made_reader(deadline)
+            reader = self._reader = self._reader or self._new_reader(deadline)
             unread = self._unread(reader, deadline)
-            again = self._index.spans(missing)
-            for number in range(max(map(len, again.values()), default=0)):
-                some = {place: spans[number] for place, spans in again.items() if number < len(spans)}
-                if not self._read(reader, some, missing, hear, deadline):
+            indexed = self._index.spans(missing)
+            for number in range(max(map(len, indexed.values()), default=0)):
+                next_spans = {partition: spans[number] for partition, spans in indexed.items() if number < len(spans)}
+                if not self._read(reader, next_spans, missing, on_record, deadline):
                     return False
-            return not missing or self._read(reader, unread, missing, hear, deadline, self._index.read)
+            return not missing or self._read(reader, unread, missing, on_record, deadline, self._index.read)
         except (KafkaException, Unavailable) as error:
             _log.debug("delays_not_looked_up why=%s", error)
             return False
 
-    def _made_reader(self, deadline: float) -> Consumer:
+    def _new_reader(self, deadline: float) -> Consumer:
         reader = span_consumer(self._kafka, group=self._group)
         # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
         reader.list_topics(timeout=_left_s(deadline))
@@ -163,8 +167,8 @@ class DelayLookup:
         """Return the unindexed spans. Commits are read before ends, so that a task that changes tiers is found."""
         if self._ends is None:
             self._ends = TopicEnds(self._kafka, self._topics)
-        places = self._ends.read(_left_s(deadline))
-        parts = [TopicPartition(*place) for place, end in places.items() if end > 0]
+        initial_ends = self._ends.read(_left_s(deadline))
+        parts = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
         committed = committed_offsets(consumer, parts, _left_s(deadline)) if parts else []
         ends = self._ends.read(_left_s(deadline))
         unread = {
@@ -173,27 +177,27 @@ class DelayLookup:
             )
             for part in committed
         }
-        return {place: span for place, span in unread.items() if span.first < span.stop}
+        return {partition: span for partition, span in unread.items() if span.first < span.stop}
 
     def _read(
         self,
         reader: Consumer,
         spans: Mapping[PartitionId, Span],
         missing: set[int],
-        hear: Callable[[int, Delayed], bool],
+        on_record: Callable[[int, Delayed], bool],
         deadline: float,
-        remember: Callable[[PartitionId, Sequence[int], Span], None] = lambda place, keys, span: None,
+        remember: Callable[[PartitionId, Sequence[int], Span], None] = lambda partition, keys, span: None,
     ) -> bool:
         """Read until no key is missing. Return False on a timeout with keys missing. Raises `Unavailable`."""
-        for place, messages, span in read_spans(reader, spans, silence_s=_left_s(deadline)):
+        for partition, messages, span in read_spans(reader, spans, silence_s=_left_s(deadline)):
             keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
             if keys:
-                remember(place, keys, span)
+                remember(partition, keys, span)
             for key, message in zip(keys, messages, strict=True):
                 if key in missing:
                     with contextlib.suppress(RecordError):
                         delayed = decode_delayed(message.value())
-                        if not self._is_confirmed(replacement_of(key, delayed)) and hear(key, delayed):
+                        if not self._is_confirmed(replacement_of(key, delayed)) and on_record(key, delayed):
                             missing.remove(key)
             if not missing:
                 return True
@@ -201,7 +205,7 @@ class DelayLookup:
                 return False
         return True
 
-    def _cache(self, key: int, delayed: Delayed) -> bool:
+    def _cache_due_time(self, key: int, delayed: Delayed) -> bool:
         """Cache a record's due time. Past ones are ignored, because the task has moved on or has a later record."""
         if delayed.due_ms <= time.time() * 1000:
             return False
@@ -211,7 +215,7 @@ class DelayLookup:
         with contextlib.suppress(RecordError):  # an invalid task still has a due time
             envelope = decode_envelope(delayed.value)
             due = due._replace(error=last_error(envelope), traceback=last_traceback(envelope))
-        self._known[key] = due
+        self._cache[key] = due
         return True
 
 

@@ -21,25 +21,25 @@ from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
 from quorate.consensus import KeyService
 
-LOOK_S = 3.0
+SCAN_S = 3.0
 TASKS_MAX = 1000  # per response
 RECORDS_MAX = 100_000  # a request must not delay the node's own work for long
 
 
-class _Found(NamedTuple):
+class _DelayedTask(NamedTuple):
     key: int
     record: Delayed
     envelope: Envelope
 
 
-class _Scan(NamedTuple):
-    looked: int
+class _ScanResult(NamedTuple):
+    scanned: int
     total: int
     is_complete: bool
 
 
 class DelayedTasks:
-    """Thread-safe, because no state is kept between requests."""
+    """Lists delayed tasks and pending retries. Thread-safe, because no state is kept between requests."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
         self._kafka, self._keys = kafka, keys
@@ -49,54 +49,54 @@ class DelayedTasks:
         """List the delayed tasks of `handler`, or of all handlers if it is empty. Raises `Unavailable`."""
         found: dict[int, DelayedView] = {}
 
-        def hear(tasks: Sequence[_Found]) -> None:
+        def collect(tasks: Sequence[_DelayedTask]) -> None:
             found.update((one.key, _view(one)) for one in tasks if handler in ("", one.envelope.handler))
 
-        looked, total, _ = self._scan(hear, timeout_s)
+        scanned, total, _ = self._scan(collect, timeout_s)
         soonest = sorted(found.values(), key=lambda one: one.due_ms)
         return DelayedPage(
-            tasks=tuple(soonest[: min(limit, TASKS_MAX)]), count=len(soonest), looked=looked, total=total
+            tasks=tuple(soonest[: min(limit, TASKS_MAX)]), count=len(soonest), looked=scanned, total=total
         )
 
     def unfinished(self, query: Query, timeout_s: float) -> UnfinishedPage:
         """List one page of either the delayed tasks or the retries. Raises `Unavailable`."""
-        first = FirstTasks(query)
+        collector = FirstTasks(query)
 
-        def hear(tasks: Sequence[_Found]) -> None:
-            first.add(
+        def collect(tasks: Sequence[_DelayedTask]) -> None:
+            collector.add(
                 query.view(key, envelope, record.queue, record.due_ms)
                 for key, record, envelope in tasks
                 if state_until_due(envelope) == query.state
                 and query.matches(envelope.handler, tenant_of(envelope.options))
             )
 
-        scan = self._scan(hear, timeout_s)
-        return first.page(is_complete=scan.is_complete)
+        scan = self._scan(collect, timeout_s)
+        return collector.page(is_complete=scan.is_complete)
 
-    def _scan(self, hear: Callable[[Sequence[_Found]], None], timeout_s: float) -> _Scan:
-        deadline, looked = time.monotonic() + min(timeout_s, LOOK_S), 0
+    def _scan(self, on_tasks: Callable[[Sequence[_DelayedTask]], None], timeout_s: float) -> _ScanResult:
+        deadline, scanned = time.monotonic() + min(timeout_s, SCAN_S), 0
         with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=timeout_s) as tiers:
             for records in tiers.read():
-                looked += len(records)
-                hear(self._not_due(records))
-                if time.monotonic() >= deadline or looked >= RECORDS_MAX:
-                    return _Scan(looked, tiers.total, looked >= tiers.total)
-            return _Scan(looked, tiers.total, True)
+                scanned += len(records)
+                on_tasks(self._not_due(records))
+                if time.monotonic() >= deadline or scanned >= RECORDS_MAX:
+                    return _ScanResult(scanned, tiers.total, scanned >= tiers.total)
+            return _ScanResult(scanned, tiers.total, True)
 
-    def _not_due(self, records: Sequence[Record]) -> list[_Found]:
-        now_ms, found = time.time() * 1000, list[_Found]()
+    def _not_due(self, records: Sequence[Record]) -> list[_DelayedTask]:
+        now_ms, found = time.time() * 1000, list[_DelayedTask]()
         for raw_key, value in records:
             try:
                 key, record = decode_key(raw_key), decode_delayed(value)
                 if record.due_ms > now_ms and not is_confirmed(self._keys, replacement_of(key, record)):
-                    found.append(_Found(key, record, decode_envelope(record.value)))
+                    found.append(_DelayedTask(key, record, decode_envelope(record.value)))
             except RecordError:
                 continue  # it goes to the dead-letter queue when it is due
         executed = self._keys.executed([one.key for one in found])
         return [one for one, is_executed in zip(found, executed, strict=True) if not is_executed]
 
 
-def _view(task: _Found) -> DelayedView:
+def _view(task: _DelayedTask) -> DelayedView:
     key, record, envelope = task
     return DelayedView(
         key=key,

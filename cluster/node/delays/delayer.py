@@ -1,10 +1,12 @@
-"""The thread that reads this node's partitions of the delay tiers (shell around `delay_flow.py`).
+"""The thread that reads this node's partitions of the delay tiers, and releases tasks when they are due (shell).
 
-It sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock. The clock
-is read on every turn, so a clock step is noticed and logged.
+A delay tier is a Kafka topic in which every record waits equally long. `engine/delay/delay_flow.py` decides what
+happens next: a record moves to a shorter tier or to the task topic, or a short task is offered directly to this node's
+flow thread. The thread sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's
+wall clock. The clock is read on every iteration, so a clock step is noticed and logged.
 
-In a handover nothing more fires. Running tasks are claimed and their records move to the task topic, the offsets are
-committed, and the next owner reads the rest again.
+While a partition is handed over, none of its tasks is released. Running tasks are claimed and their records move to the
+task topic, the offsets are committed, and the next owner reads the rest again.
 """
 
 from __future__ import annotations
@@ -52,26 +54,26 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
 POLL_S = 0.05  # other threads cannot interrupt a poll, so their messages wait this long
-HURRIED_S = 0.005  # the same during a handover, and just after an offer that may be given back
-TOGETHER_S = 0.002  # between two firings, so that many due tasks are handled in batches
+FAST_POLL_S = 0.005  # the same during a handover, and just after an offer that may be given back
+BATCH_S = 0.002  # between two firings, so that many due tasks are handled in batches
 COMMIT_EVERY_S = 0.2
-COMMITTED_WITHIN_S = 1.0  # in a handover; without the commit, the next owner only reads some records again
+COMMIT_TIMEOUT_S = 1.0  # in a handover; without the commit, the next owner only reads some records again
 DELETE_EVERY_S = 30.0
-LOOK_EVERY_S = 1.0  # for slow tasks
+SLOW_CHECK_EVERY_S = 1.0  # how often to look for offered tasks that run too long
 OFFERED_MAX = 10_000  # further due tasks go to the task topic
 SHORT_LANES = ("cpu-short", "io-short")  # a long task would hold back the committed offset of its tier
-ALL = 2**63  # above every offset
+ABOVE_ALL_OFFSETS = 2**63
 
 log = logging.getLogger(__name__)
 
 
-class Inlet(Protocol):
-    """The flow, which runs due tasks. Each offered offset comes back through `complete` or `give_back`."""
+class DueTaskSink(Protocol):
+    """The flow thread, which runs due tasks. Each offered offset comes back through `complete` or `give_back`."""
 
     def offer_due(self, records: RawRecords) -> None: ...
 
     def revoked(self, place: RecordPlace) -> None:
-        """Claim the tasks of this place that are still running."""
+        """Claim the tasks from this source that are still running."""
 
 
 class Delayer:
@@ -82,7 +84,7 @@ class Delayer:
         prefix: The cluster's topic prefix.
         producer: A producer with `acks=all`.
         keys: The ledger, of which only the local replica is read.
-        inlet: Receives short tasks that are due.
+        sink: Receives short tasks that are due.
         name: The Kafka client ID.
         lane_for: Returns the current lane of a handler and kind.
         flushes: Delays a commit until the marks below it are on disk.
@@ -96,7 +98,7 @@ class Delayer:
         prefix: str,
         producer: TaskProducer,
         keys: KeyService,
-        inlet: Inlet,
+        sink: DueTaskSink,
         *,
         name: str,
         lane_for: Callable[[str, str], str],
@@ -104,32 +106,32 @@ class Delayer:
         failed: Callable[[BaseException], None],
         wall_s: Callable[[], float] = time.time,
     ) -> None:
-        self._keys, self._inlet, self._lane_for, self._flushes, self._wall_s = keys, inlet, lane_for, flushes, wall_s
+        self._keys, self._sink, self._lane_for, self._flushes, self._wall_s = keys, sink, lane_for, flushes, wall_s
         self._consumer, self._deleter = TierConsumer(kafka, prefix, name), RecordDeleter(kafka)
-        self._waits = delay_topics(prefix)
+        self._tier_delays = delay_topics(prefix)
         routes = Routes(
             tasks=tasks_topic(prefix),
             queue=self._queue,
             tier=partial(delay_topic, prefix),
-            room=self._room,
+            room=self._capacity_for,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
         self._flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
-        self._runs, self._logs = DueRuns(), TruncationDetector()
+        self._runs, self._log_watch = DueRuns(), TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
         self._moves: ReliableStore[Move] = ReliableStore(
             producer, lambda: None, lambda move, index: self._flow.is_wanted(move.records[index])
         )
-        self._returns: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
-        self._wanted: Mapping[int, Grant] = {}
+        self._callbacks: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
+        self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
         self._leaving: dict[int, float] = {}  # number -> until when its handover waits for the commit
         self._released: set[tuple[int, int]] = set()
-        self._spots: dict[PartitionId, TierPartition] = {}
+        self._partitions: dict[PartitionId, TierPartition] = {}
         self._assignments = 0
         self._flushing: tuple[list[tuple[TierPartition, int]], int] | None = None  # offsets, and the awaited flush
         self._to_delete: dict[PartitionId, int] = {}
-        self._next_tick = self._next_commit = self._next_delete = self._next_look = self._hurried_until = 0.0
+        self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
         self._thread = WatchedThread("delay", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
@@ -146,33 +148,33 @@ class Delayer:
         return max(self._consumer.counts.values(), default=0)
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
-        self._wanted = dict(grants)
+        self._new_grants = dict(grants)
 
     def has_released(self, number: int, epoch: int) -> bool:
         return (number, epoch) in self._released
 
     def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
         """Report that offered tasks are marked. Any thread may call this."""
-        self._returns.append(lambda: self._flow.ran(self._runs.end(place, offsets)))
+        self._callbacks.append(lambda: self._flow.ran(self._runs.end(place, offsets)))
 
     def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None:
         """Return offered tasks, so that they move to the task topic. Any thread may call this."""
-        self._returns.append(partial(self._requeue, place, offsets, was_dispatched))
+        self._callbacks.append(partial(self._requeue, place, offsets, was_dispatched))
 
     def _run(self) -> None:
         try:
             while not self._thread.stopping.is_set():
-                if self._consumer.survey() or self._wanted != self._grants:
-                    self._follow(self._wanted)
+                if self._consumer.refresh_counts() or self._new_grants != self._grants:
+                    self._apply_grants(self._new_grants)
                 self._step()
-            self._follow({number: grant._replace(is_leaving=True) for number, grant in self._grants.items()})
-            deadline = time.monotonic() + COMMITTED_WITHIN_S
+            self._apply_grants({number: grant._replace(is_leaving=True) for number, grant in self._grants.items()})
+            deadline = time.monotonic() + COMMIT_TIMEOUT_S
             while self._leaving and time.monotonic() < deadline:
                 self._step()
         finally:
             self._consumer.close()
 
-    def _follow(self, grants: Mapping[int, Grant]) -> None:
+    def _apply_grants(self, grants: Mapping[int, Grant]) -> None:
         for number, old in self._grants.items():
             if number not in grants or grants[number].epoch != old.epoch:
                 self._drop(number)
@@ -181,55 +183,55 @@ class Delayer:
         for number, grant in grants.items():
             if not grant.is_leaving:
                 partitions = [(topic, number) for topic, count in self._consumer.counts.items() if number < count]
-                gained += [each for each in partitions if each not in self._spots]
+                gained += [each for each in partitions if each not in self._partitions]
             elif number not in self._leaving and not self.has_released(number, grant.epoch):
-                self._leaving[number] = time.monotonic() + COMMITTED_WITHIN_S
+                self._leaving[number] = time.monotonic() + COMMIT_TIMEOUT_S
                 self._flow.leave(number)
         for topic, number in gained:
-            spot = self._new_spot((topic, number))
-            self._flow.assigned(spot, self._waits[topic], self._now_ms(), is_clean=grants[number].is_clean)
+            assigned = self._new_assignment((topic, number))
+            self._flow.assigned(assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean)
         if gained:
             self._consumer.assign(gained)
 
-    def _new_spot(self, partition: PartitionId) -> TierPartition:
+    def _new_assignment(self, partition: PartitionId) -> TierPartition:
         self._assignments += 1
-        spot = self._spots[partition] = TierPartition(*partition, self._assignments)
-        return spot
+        assigned = self._partitions[partition] = TierPartition(*partition, self._assignments)
+        return assigned
 
     def _drop(self, number: int) -> None:
         self._leaving.pop(number, None)
-        if partitions := [each for each in self._spots if each[1] == number]:
+        if partitions := [each for each in self._partitions if each[1] == number]:
             self._consumer.unassign(partitions)
         for each in partitions:
-            self._logs.forget(each)
-            self._flow.revoked(self._spots.pop(each))
+            self._log_watch.forget(each)
+            self._flow.revoked(self._partitions.pop(each))
         for place in self._runs.drop(number):
-            self._inlet.revoked(place)
+            self._sink.revoked(place)
 
     def _step(self) -> None:
         next_ms, now = self._flow.next_ms(), time.monotonic()
-        wait_s = HURRIED_S if self._leaving or now < self._hurried_until else POLL_S
+        wait_s = FAST_POLL_S if self._leaving or now < self._fast_poll_until else POLL_S
         if next_ms is not None:
             wait_s = min(wait_s, max(next_ms / 1000 - self._wall_s(), self._next_tick - now, 0.0))
-        first = self._consumer.wait(wait_s)
+        first = self._consumer.poll(wait_s)
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
             log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
         # Firing comes before reading, which may take long, but not before a change of ownership.
-        may_fire = self._wanted == self._grants and time.monotonic() >= self._next_tick
+        may_fire = self._new_grants == self._grants and time.monotonic() >= self._next_tick
         if may_fire and (instructions := self._flow.tick(self._now_ms())):
-            self._next_tick = time.monotonic() + TOGETHER_S
-            self._carry_out(instructions)
+            self._next_tick = time.monotonic() + BATCH_S
+            self._execute(instructions)
         if first is not None:
-            self._take(self._consumer.records(first))
-        while self._returns:
-            self._returns.popleft()()
+            self._read_messages(self._consumer.records(first))
+        while self._callbacks:
+            self._callbacks.popleft()()
         now = time.monotonic()
         for move, indexes in self._moves.stored(now):
             self._flow.moves_acked([move.records[index] for index in indexes])
         self._moves.send_again(now)
-        if self._leaving or now >= self._next_look:
-            self._next_look = now + LOOK_EVERY_S
-            self._give_up_places(now)
+        if self._leaving or now >= self._next_slow_check:
+            self._next_slow_check = now + SLOW_CHECK_EVERY_S
+            self._revoke_slow_runs(now)
             self._deleter.close_if_idle()
         if self._leaving or now >= self._next_commit:
             self._next_commit = now + COMMIT_EVERY_S
@@ -241,80 +243,83 @@ class Delayer:
             self._deleter.delete_below(self._to_delete)
             self._to_delete = {}
 
-    def _take(self, messages: Sequence[Message]) -> None:
+    def _read_messages(self, messages: Sequence[Message]) -> None:
         groups: dict[PartitionId, list[TierRecord]] = {}
         for message in messages:
             topic, number, offset = record_position(message)
-            if (partition := (topic, number)) not in self._spots:
+            if (partition := (topic, number)) not in self._partitions:
                 continue
-            if self._logs.is_truncated(partition, offset, message.leader_epoch()):
+            if self._log_watch.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
-                former = self._spots[partition]
-                self._carry_out(self._flow.read(former, groups.pop(partition, []), self._now_ms()))
+                former = self._partitions[partition]
+                self._execute(self._flow.read(former, groups.pop(partition, []), self._now_ms()))
                 self._to_delete.pop(partition, None)
-                self._flow.truncated(former, self._new_spot(partition), self._now_ms())
+                self._flow.truncated(former, self._new_assignment(partition), self._now_ms())
             record = TierRecord(offset, message.timestamp()[1], message.key(), message.value())
             groups.setdefault(partition, []).append(record)
         for partition, records in groups.items():
-            self._carry_out(self._flow.read(self._spots[partition], records, self._now_ms()))
+            self._execute(self._flow.read(self._partitions[partition], records, self._now_ms()))
 
-    def _carry_out(self, instructions: Sequence[Instruction]) -> None:
+    def _execute(self, instructions: Sequence[Instruction]) -> None:
         for instruction in instructions:
             match instruction:
-                case Move(topic=topic, records=steps):
-                    self._moves.store(instruction, topic, [(step.key, step.value) for step in steps])
+                case Move(topic=topic, records=records):
+                    self._moves.store(instruction, topic, [(moving.key, moving.value) for moving in records])
                 case RunHere():
                     self._offer(instruction)
-                case Pause(tier_partition=spot):
-                    self._consumer.pause(spot[:2])
-                case Resume(tier_partition=spot, offset=offset):
-                    self._consumer.resume(spot[:2], offset)
+                case Pause(tier_partition=assigned):
+                    self._consumer.pause(assigned[:2])
+                case Resume(tier_partition=assigned, offset=offset):
+                    self._consumer.resume(assigned[:2], offset)
 
     def _offer(self, run: RunHere) -> None:
         now = time.monotonic()
-        self._hurried_until = now + POLL_S
-        by_spot: dict[TierPartition, list[MovingRecord]] = {}
-        for step in sorted(run.records):  # they fire in the order of their due times, but offsets must ascend
-            by_spot.setdefault(step.tier_partition, []).append(step)
-        for steps in by_spot.values():
-            place = self._runs.begin(run.queue, steps, now)
-            _, offsets, keys, values = zip(*steps, strict=True)
-            self._inlet.offer_due(RawRecords(place, keys, values, offsets, suspect_below=ALL * run.is_taken_over))
+        self._fast_poll_until = now + POLL_S
+        by_partition: dict[TierPartition, list[MovingRecord]] = {}
+        for moving in sorted(run.records):  # they fire in the order of their due times, but offsets must ascend
+            by_partition.setdefault(moving.tier_partition, []).append(moving)
+        for records in by_partition.values():
+            place = self._runs.begin(run.queue, records, now)
+            _, offsets, keys, values = zip(*records, strict=True)
+            self._sink.offer_due(
+                RawRecords(place, keys, values, offsets, suspect_below=ABOVE_ALL_OFFSETS * run.is_taken_over)
+            )
 
     def _requeue(self, place: RecordPlace, offsets: Sequence[int], must_claim: bool) -> None:
-        steps = self._runs.end(place, offsets)
+        records = self._runs.end(place, offsets)
         if must_claim:
-            steps = [step._replace(value=to_be_claimed(step.value)) for step in steps]
-        self._carry_out(self._flow.requeue(place.queue, steps))
+            records = [moving._replace(value=to_be_claimed(moving.value)) for moving in records]
+        self._execute(self._flow.requeue(place.queue, records))
 
-    def _give_up_places(self, now: float) -> None:
+    def _revoke_slow_runs(self, now: float) -> None:
+        """Revoke offered tasks that are slow or being handed over, and requeue each once it has been claimed."""
         for place in self._runs.give_up(now, self._leaving):
-            self._inlet.revoked(place)
-        left = self._runs.given_up()
-        keys = [decode_key(step.key) for _, step in left]
+            self._sink.revoked(place)
+        revoked = self._runs.given_up()
+        keys = [decode_key(moving.key) for _, moving in revoked]
         claims = self._keys.claims(keys)  # read first, because a claim disappears when its key is executed
-        for (place, step), claim, is_executed in zip(left, claims, self._keys.executed(keys), strict=True):
+        for (place, moving), claim, is_executed in zip(revoked, claims, self._keys.executed(keys), strict=True):
             if is_executed:
-                self._flow.ran(self._runs.end(place, [step.offset]))
+                self._flow.ran(self._runs.end(place, [moving.offset]))
             elif claim is not None:
-                self._requeue(place, [step.offset], must_claim=True)
+                self._requeue(place, [moving.offset], must_claim=True)
 
     def _commit(self) -> None:
         if self._flushing is None and (offsets := self._flow.to_commit()):
             self._flushing = offsets, self._flushes.ticket()
         if self._flushing is not None and self._flushes.is_over(self._flushing[1]):
-            for spot, offset in self._flushing[0]:
-                if self._spots.get(partition := spot[:2]) == spot:
-                    self._flow.committed(spot, offset)
+            for assigned, offset in self._flushing[0]:
+                if self._partitions.get(partition := assigned[:2]) == assigned:
+                    self._flow.committed(assigned, offset)
                     self._to_delete[partition] = offset
-                    self._consumer.store(partition, offset, self._logs.epoch_before(partition, offset))
+                    self._consumer.store(partition, offset, self._log_watch.epoch_before(partition, offset))
             self._flushing = None
         self._consumer.commit()
 
     def _release(self, now: float) -> None:
         """Finish the handovers that have no unclaimed task left, and whose commit is confirmed or overdue."""
         running = self._runs.numbers()
-        uncommitted = {spot.partition for spot, _ in self._flow.to_commit()} | self._consumer.unconfirmed()
+        uncommitted = {assigned.partition for assigned, _ in self._flow.to_commit()} | self._consumer.unconfirmed()
         for number, deadline in list(self._leaving.items()):
             if number not in running and (
                 now >= deadline or not (self._flow.is_moving(number) or number in uncommitted)
@@ -330,6 +335,6 @@ class Delayer:
         envelope = decode_envelope(delayed.value)
         return queue_of(envelope, delayed.queue, self._lane_for(envelope.handler, envelope.kind))
 
-    def _room(self, queue: QueueId, wanted: int) -> int:
+    def _capacity_for(self, queue: QueueId, wanted: int) -> int:
         is_short = queue.priority == DUE and queue.lane in SHORT_LANES
         return min(wanted, max(0, OFFERED_MAX - len(self._runs))) if is_short else 0

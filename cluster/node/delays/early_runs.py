@@ -25,13 +25,13 @@ from quorate.consensus import KeyService
 
 SOON_MS = 1000  # a task that is due this soon is left alone, because its record could fire before it is replaced
 NOT_SEARCHED = "the search of the delayed tasks did not finish in time: try again"
-UNSURE = "Kafka or a quorum did not answer in time, so the task may or may not be due now: repeat this request"
+OUTCOME_UNKNOWN = "Kafka or a quorum did not answer in time, so the task may or may not be due now: repeat this request"
 
 _log = logging.getLogger(__name__)
 
 
 class EarlyRuns:
-    """Thread-safe. `producer` must use `acks=all`."""
+    """Implements `run_now`. Thread-safe. `producer` must use `acks=all`."""
 
     def __init__(self, prefix: str, keys: KeyService, delays: DelayLookup, producer: TaskProducer) -> None:
         self._topic, self._keys, self._delays, self._producer = delay_topic(prefix, None), keys, delays, producer
@@ -39,22 +39,22 @@ class EarlyRuns:
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         deadline = time.monotonic() + timeout_s
         unfinished = {key for key in keys if 0 < key < 2**63 and self._keys.outcome(key) is None}
-        records, is_whole = self._delays.records(unfinished, timeout_s / 2)
-        now_ms, errors, wanted = time.time_ns() // 1_000_000, dict[int, str](), list[ToStore]()
+        records, is_complete = self._delays.records(unfinished, timeout_s / 2)
+        now_ms, errors, copies = time.time_ns() // 1_000_000, dict[int, str](), list[ToStore]()
         for key in keys:
             record = records.pop(key, None)
             if record is None or record.due_ms <= now_ms:
-                errors.setdefault(key, NOT_DELAYED if is_whole or key not in unfinished else NOT_SEARCHED)
+                errors.setdefault(key, NOT_DELAYED if is_complete or key not in unfinished else NOT_SEARCHED)
                 continue
             errors[key] = ""
             if record.due_ms > now_ms + SOON_MS:
                 try:
                     copy = encode_delayed(Delayed(now_ms, record.queue, to_be_claimed(record.value)))
-                    wanted.append(ToStore(replacement_of(key, record), key, now_ms, self._topic, copy))
+                    copies.append(ToStore(replacement_of(key, record), key, now_ms, self._topic, copy))
                 except RecordError as error:
                     errors[key] = str(error)
-        if wanted:
-            _log.info("run_now who=%s tasks=%d first=%d", who or "unknown", len(wanted), wanted[0].key)
-            for one in store_bound(self._keys, self._producer, wanted, timeout_s=max(0.1, deadline - time.monotonic())):
-                errors[one.key] = "" if one.error is None else UNSURE
+        if copies:
+            _log.info("run_now who=%s tasks=%d first=%d", who or "unknown", len(copies), copies[0].key)
+            for one in store_bound(self._keys, self._producer, copies, timeout_s=max(0.1, deadline - time.monotonic())):
+                errors[one.key] = "" if one.error is None else OUTCOME_UNKNOWN
         return [RunNowView(key=key, error=errors[key]) for key in keys]

@@ -1,9 +1,9 @@
 """Fires schedules while this node is the leader (shell).
 
-The `schedules` thread follows the schedules table. When a schedule is due, it draws keys and proposes the firings. It
-then stores the table's open firings in Kafka and confirms them. Any step may be interrupted, and this node or the next
-leader resumes it from the table. A deposed leader is harmless: the ledger refuses its decisions, and a firing that it
-stores again has the same key and is therefore the same task.
+The `schedules` thread follows the schedules table. When a schedule is due, it reserves keys and proposes the firings.
+It then stores the unconfirmed firings in Kafka and confirms them. Any step may be interrupted, and this node or the
+next leader resumes it from the table. A deposed leader is harmless: the ledger refuses its decisions, and a firing that
+it stores again has the same key and is therefore the same task.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import PayloadError
 
-LOOK_S = 0.25  # polls for a leader change, a clock step, or the end of a run that blocks a firing
-AGAIN_S = 1.0  # after a refusal by Kafka, the ledger or admission control
-ANSWER_S = 5.0
-HELD_MAX_S = 30.0
-AT_ONCE = 500  # the maximum number of schedules decided, and of firings stored, in one turn
+POLL_S = 0.25  # polls for a leader change, a clock step, or the end of a run that blocks a firing
+RETRY_S = 1.0  # after a refusal by Kafka, the ledger or admission control
+TIMEOUT_S = 5.0
+BACKOFF_MAX_S = 30.0
+BATCH_MAX = 500  # the maximum number of schedules decided, and of firings stored, in one step
 
 log = logging.getLogger(__name__)
 
@@ -62,18 +62,18 @@ class Scheduler:
         self._submits, self._producer = submits, producer
         self._has_changed = has_changed
         self._agenda: Agenda | None = None  # only while this node leads
-        self._held: dict[str, tuple[float, str]] = {}  # name -> not before (monotonic), and why
+        self._backoffs: dict[str, tuple[float, str]] = {}  # name -> not before (monotonic), and why
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
         self._thread = OnDemandThread("schedules", self._run, failed)
         self.start, self._is_needed = self._thread.start, False
 
-    def look(self) -> None:
+    def start_if_needed(self) -> None:
         """Start the thread when the cluster gets its first schedule. Call this periodically."""
         if not self._is_needed and self._table.states():
             self._is_needed = True
             self.start()
 
-    def stop(self, timeout_s: float = ANSWER_S) -> None:
+    def stop(self, timeout_s: float = TIMEOUT_S) -> None:
         self._thread.stopping.set()
         self._has_changed.set()
         self._thread.stop(timeout_s)
@@ -82,33 +82,33 @@ class Scheduler:
         while not self._thread.stopping.is_set():
             self._has_changed.wait(self._wait_s())
             try:
-                self._turn()
+                self._step()
             except (Unavailable, ConsensusError, TimeoutError) as error:
                 log.info("schedules_wait why=%s", error)
-                self._thread.stopping.wait(AGAIN_S)
+                self._thread.stopping.wait(RETRY_S)
 
     def _wait_s(self) -> float:
         next_ms = None if self._agenda is None else self._agenda.next_ms()
-        return LOOK_S if next_ms is None else min(LOOK_S, max(0.0, next_ms / 1000 - time.time()))
+        return POLL_S if next_ms is None else min(POLL_S, max(0.0, next_ms / 1000 - time.time()))
 
-    def _turn(self) -> None:
+    def _step(self) -> None:
         if self._keys.leader() != self._node:
             self._agenda = None
             self._has_changed.clear()
             return
         if self._agenda is None:
-            self._keys.barrier(timeout_s=ANSWER_S)  # so that the local replica has all earlier decisions
+            self._keys.barrier(timeout_s=TIMEOUT_S)  # so that the local replica has all earlier decisions
             self._agenda = Agenda()
             self._has_changed.set()
-        self._follow(self._agenda)
+        self._update_agenda(self._agenda)
         now_ms = time.time_ns() // 1_000_000
-        due = self._agenda.due(now_ms, AT_ONCE)
+        due = self._agenda.due(now_ms, BATCH_MAX)
         if due:
-            self._decide(due, now_ms)
-            self._follow(self._agenda)
+            self._propose_firings(due, now_ms)
+            self._update_agenda(self._agenda)
         self._store(self._agenda)
 
-    def _follow(self, agenda: Agenda) -> None:
+    def _update_agenda(self, agenda: Agenda) -> None:
         if not self._has_changed.is_set():
             return
         self._has_changed.clear()
@@ -117,7 +117,7 @@ class Scheduler:
         for name in agenda.unreadable.keys() - known:
             log.error("schedule_unreadable name=%s why=%s", name, agenda.unreadable[name])
 
-    def _decide(self, due: list[Entry], now_ms: int) -> None:
+    def _propose_firings(self, due: list[Entry], now_ms: int) -> None:
         decided: list[tuple[ScheduleState, Decision]] = []
         count = 0
         for state, times, _ in due:
@@ -125,22 +125,22 @@ class Scheduler:
             if decision is not None:
                 decided.append((state, decision))
                 count += len(decision.times)
-            if count >= AT_ONCE:
+            if count >= BATCH_MAX:
                 break
-        fresh = iter(self._submits.draw(count, ANSWER_S))
-        answers: list[tuple[str, Decision, Future[Any]]] = []
+        new_keys = iter(self._submits.draw(count, TIMEOUT_S))
+        proposals: list[tuple[str, Decision, Future[Any]]] = []
         for state, one in decided:
-            firings = [Firing(time_ms, next(fresh)) for time_ms in one.times]
+            firings = [Firing(time_ms, next(new_keys)) for time_ms in one.times]
             command = fire(state, one.through_ms, firings, one.skipped)
-            future = self._keys.command_future(command, timeout_s=ANSWER_S)
-            answers.append((state.schedule.name, one, future))
-        are_taken = [self._is_taken(*answer) for answer in answers]
-        if not all(are_taken):
-            self._thread.stopping.wait(LOOK_S)  # let the local table catch up
+            future = self._keys.command_future(command, timeout_s=TIMEOUT_S)
+            proposals.append((state.schedule.name, one, future))
+        are_accepted = [self._is_accepted(*proposal) for proposal in proposals]
+        if not all(are_accepted):
+            self._thread.stopping.wait(POLL_S)  # let the local table catch up
 
-    def _is_taken(self, name: str, decision: Decision, future: Future[Any]) -> bool:
+    def _is_accepted(self, name: str, decision: Decision, future: Future[Any]) -> bool:
         try:
-            future.result(ANSWER_S)
+            future.result(TIMEOUT_S)
         except (ConsensusError, TimeoutError) as error:
             log.info("schedule_not_decided name=%s why=%s", name, error)
             return False
@@ -161,48 +161,48 @@ class Scheduler:
     def _store(self, agenda: Agenda) -> None:
         """Store and confirm the open firings that may run now."""
         now = time.monotonic()
-        self._held = {name: held for name, held in self._held.items() if name in agenda.open}
+        self._backoffs = {name: backoff for name, backoff in self._backoffs.items() if name in agenda.open}
         records: dict[int, tuple[str, bytes]] = {}
         names: dict[int, str] = {}
         for name in agenda.open:
             state = self._table.get(name)
-            if state is None or self._held.get(name, (0.0, ""))[0] > now:
+            if state is None or self._backoffs.get(name, (0.0, ""))[0] > now:
                 continue
-            for firing in islice(storable(state, self._is_executed), AT_ONCE - len(records)):
+            for firing in islice(storable(state, self._is_executed), BATCH_MAX - len(records)):
                 prepared = self._prepare(state, firing)
                 if prepared is None:
                     break
                 records[firing.key], names[firing.key] = prepared, name
         if not records:
             return
-        missing = store_confirmed(
+        errors = store_confirmed(
             self._producer,
             records,
             lambda key: self._keys.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
-            timeout_s=ANSWER_S,
+            timeout_s=TIMEOUT_S,
         )
-        for name, why in {names[key]: why for key, why in missing.items()}.items():
-            self._hold(name, f"Kafka did not acknowledge its tasks ({why})", AGAIN_S)
+        for name, why in {names[key]: why for key, why in errors.items()}.items():
+            self._back_off(name, f"Kafka did not acknowledge its tasks ({why})", RETRY_S)
 
     def _prepare(self, state: ScheduleState, firing: Firing) -> tuple[str, bytes] | None:
-        """Return a firing's topic and record. On an error, hold the schedule and return None."""
+        """Return a firing's topic and record. On an error, back off from the schedule and return None."""
         name = state.schedule.name
         try:
             prepared = self._submits.prepare(task_of(state, firing, time.time_ns() // 1_000_000))
         except (PayloadError, ScheduleError) as error:
-            self._hold(name, str(error), HELD_MAX_S)
+            self._back_off(name, str(error), BACKOFF_MAX_S)
             return None
         if isinstance(prepared, Submitted):
-            self._hold(name, prepared.error or prepared.code, prepared.retry_after_s)
+            self._back_off(name, prepared.error or prepared.code, prepared.retry_after_s)
             return None
         return prepared
 
-    def _hold(self, name: str, why: str, for_s: float) -> None:
+    def _back_off(self, name: str, why: str, for_s: float) -> None:
         """Keep a schedule's firings open, and try them again after `for_s`."""
-        if self._held.get(name, (0.0, ""))[1] != why:
+        if self._backoffs.get(name, (0.0, ""))[1] != why:
             log.warning("schedule_held name=%s why=%s", name, why)
-        until = time.monotonic() + min(max(for_s, AGAIN_S), HELD_MAX_S)
-        self._held[name] = until, why
+        until = time.monotonic() + min(max(for_s, RETRY_S), BACKOFF_MAX_S)
+        self._backoffs[name] = until, why
 
     def _is_executed(self, key: int) -> bool:
         return self._keys.is_executed(key)

@@ -20,35 +20,35 @@ from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import KeyService
 from quorate.consensus import Refused as RefusedByLedger
 
-SHOWS_IT = "quorate schedule list"
+LIST_COMMAND = "quorate schedule list"
 
 _log = logging.getLogger(__name__)
 
 
 class Schedules:
-    """Thread-safe."""
+    """The schedule calls of the API. Thread-safe. `scheduler.py` fires the schedules."""
 
     def __init__(self, keys: KeyService, table: SchedulesTable, submits: Submits) -> None:
         self._keys, self._table, self._submits = keys, table, submits
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
-        wanted = checked(schedule)
-        self._submits.check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
-        for warning in cron_warnings(wanted.cron):
-            _log.warning("cron_step_is_uneven name=%s: %s", wanted.name, warning)
-        command = add(wanted, who or "unknown", is_replacing=is_replacing)
-        with ledger_errors(SHOWS_IT):
+        validated = checked(schedule)
+        self._submits.check(validated.handler, call_of(validated), validated.priority, validated.guarantee)
+        for warning in cron_warnings(validated.cron):
+            _log.warning("cron_step_is_uneven name=%s: %s", validated.name, warning)
+        command = add(validated, who or "unknown", is_replacing=is_replacing)
+        with ledger_errors(LIST_COMMAND):
             return bool(self._keys.command(command, timeout_s=timeout_s))
 
     def change(self, verb: str, name: str, *, key: int, who: str, timeout_s: float) -> None:
         command = change(verb, name, key, who or "unknown")
         deadline = time.monotonic() + timeout_s
-        with ledger_errors(SHOWS_IT):
+        with ledger_errors(LIST_COMMAND):
             self._keys.command(command, timeout_s=timeout_s)
             if verb == "pause":
-                self._end_firing(name, deadline)
+                self._fence_firings(name, deadline)
 
-    def _end_firing(self, name: str, deadline: float) -> None:
+    def _fence_firings(self, name: str, deadline: float) -> None:
         """Make the ledger refuse any further firing of `name` that the leader decided on before it saw the pause."""
         while (state := self._table.get(name)) is not None and state.is_paused:
             try:
@@ -58,6 +58,6 @@ class Schedules:
             return
 
     def page(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
-        with ledger_errors(SHOWS_IT):
+        with ledger_errors(LIST_COMMAND):
             self._keys.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
         return page_of(self._table.states(), names, after=after, coming=coming)

@@ -21,10 +21,10 @@ from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_group, delay_topics
 
 FETCH_RECORDS_MAX = 1000
-ASK_S = 1.0
-SURVEY_EVERY_S = 60.0  # an operator may add partitions
+KAFKA_TIMEOUT_S = 1.0
+REFRESH_EVERY_S = 60.0  # an operator may add partitions
 RETRY_S = 0.5
-ANSWERED_WITHIN_S = 10.0  # after this, a commit counts as lost
+COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
 PROPERTIES = {
@@ -41,32 +41,32 @@ _log = logging.getLogger(__name__)
 
 
 class TierConsumer:
-    """Not thread-safe. `counts` has the partition count of each tier, and is empty until Kafka has reported them."""
+    """Reads the tiers for `Delayer`. Not thread-safe. `counts` has each tier's partition count, once it is known."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str) -> None:
-        own = {"client.id": name, "on_commit": self._on_commit}
-        self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | own)
+        overrides = {"client.id": name, "on_commit": self._on_commit}
+        self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | overrides)
         self._topics = list(delay_topics(prefix))
         self._resumed, self.errors = ResumeCheck(self._consumer), ReaderErrors("delay")
         self.counts: dict[str, int] = {}
         self._assigned: set[PartitionId] = set()
         self._offsets: dict[PartitionId, TopicPartition] = {}
         self._unconfirmed: set[PartitionId] = set()
-        self._survey_at = self._commit_at = self._warn_at = 0.0
+        self._refresh_at = self._commit_at = self._warn_at = 0.0
         self._renew_at = time.monotonic() + RENEW_EVERY_S
         self.close = self._consumer.close
 
-    def survey(self) -> bool:
+    def refresh_counts(self) -> bool:
         """Refresh `counts` if that is due, and return whether they changed."""
-        if time.monotonic() < self._survey_at:
+        if time.monotonic() < self._refresh_at:
             return False
         try:
-            found = self._consumer.list_topics(timeout=ASK_S).topics
+            found = self._consumer.list_topics(timeout=KAFKA_TIMEOUT_S).topics
         except KafkaException:
             found = {}
         known = {name: len(found[name].partitions) for name in self._topics if name in found and found[name].partitions}
         before, self.counts = self.counts, self.counts | known
-        self._survey_at = time.monotonic() + (SURVEY_EVERY_S if len(self.counts) == len(self._topics) else RETRY_S)
+        self._refresh_at = time.monotonic() + (REFRESH_EVERY_S if len(self.counts) == len(self._topics) else RETRY_S)
         return self.counts != before
 
     def assign(self, partitions: Collection[PartitionId]) -> None:
@@ -96,7 +96,7 @@ class TierConsumer:
         except KafkaException as error:  # `DelayFlow` asks again if no record arrives
             _log.info("delay_not_resumed", extra={"spot": str(partition), "error": str(error)})
 
-    def wait(self, timeout_s: float) -> Message | None:
+    def poll(self, timeout_s: float) -> Message | None:
         """Wait for the next message."""
         return self._consumer.poll(math.ceil(timeout_s * 1000) / 1000)  # the library rounds down to milliseconds
 
@@ -121,7 +121,7 @@ class TierConsumer:
                 self._renew_at = now + RENEW_EVERY_S
                 self._renew()
             if self._unconfirmed and now >= self._commit_at:
-                self._commit_at = now + ANSWERED_WITHIN_S
+                self._commit_at = now + COMMIT_TIMEOUT_S
                 self._consumer.commit(offsets=[self._offsets[each] for each in self._unconfirmed], asynchronous=True)
         except KafkaException as error:
             self._on_commit(error.args[0], [])
@@ -129,7 +129,7 @@ class TierConsumer:
     def _renew(self) -> None:
         self._unconfirmed.update(self._offsets)
         if idle := [TopicPartition(*each) for each in self._assigned - self._offsets.keys()]:
-            for part in self._consumer.committed(idle, timeout=ASK_S):
+            for part in self._consumer.committed(idle, timeout=KAFKA_TIMEOUT_S):
                 if part.offset >= 0:
                     epoch = -1 if part.leader_epoch is None else part.leader_epoch
                     self.store((part.topic, part.partition), part.offset, epoch)

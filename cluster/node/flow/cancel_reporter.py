@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from quorate.cluster.engine.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.engine.life.claimed_task import State
@@ -22,31 +22,37 @@ from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorStopped, Outcome, Status, Task
 
 KILL_AFTER_S = 1.0  # lets the handler clean up first
-TELL_S = 5.0
-AGAIN_S = 0.5  # after a failed report
+REPORT_TIMEOUT_S = 5.0
+RETRY_S = 0.5  # after a failed report
 
 _log = logging.getLogger(__name__)
 
 
+class _PendingReport(NamedTuple):
+    session: int
+    report: CancelReport
+    future: Future[Any]
+
+
 class CancelReporter:
-    """`undisturbed` and `claimed` are the two cores that hold the tasks in flight. `wake` wakes the flow thread."""
+    """Applies cancellations to the tasks in flight, which `fast_path` and `life` hold. `wake` wakes the flow thread."""
 
     def __init__(
         self,
         table: CancelsTable,
         keys: KeyService,
         executor: Executor,
-        undisturbed: FastPath,
-        claimed: TaskLife,
+        fast_path: FastPath,
+        life: TaskLife,
         *,
         wake: Callable[[], None],
     ) -> None:
         self._table, self._keys, self._executor, self._wake = table, keys, executor, wake
-        self._undisturbed, self._claimed = undisturbed, claimed
+        self._fast_path, self._life = fast_path, life
         self._cancelled = CancelledTasks()
-        self._call: tuple[int, CancelReport, Future[Any]] | None = None
-        self._reported = (0, 0)  # session and number
-        self._again_at = 0.0
+        self._pending: _PendingReport | None = None
+        self._reported = (0, 0)  # the session, and the number of the newest cancellation that it has reported
+        self._retry_at = 0.0
         self._state = CancelsState()
         table.on_change = wake
 
@@ -54,7 +60,7 @@ class CancelReporter:
         """Return the keys that are being cancelled, from this turn's snapshot."""
         return self._state.unwanted
 
-    def has_news(self) -> bool:
+    def refresh(self) -> bool:
         """Take a new snapshot of the cancellations, and return whether it has changed."""
         before, self._state = self._state, self._table.state
         return self._state is not before
@@ -70,61 +76,61 @@ class CancelReporter:
                 if outcome.status is not Status.RETURNED:
                     self._cancelled.ended(outcome.key)
 
-    def is_unwanted(self, key: int) -> bool:
+    def is_cancelled(self, key: int) -> bool:
         return key in self._state.unwanted or key in self._cancelled
 
-    def sort(self, runs: list[Task]) -> tuple[list[Task], list[Task]]:
+    def split_cancelled(self, runs: list[Task]) -> tuple[list[Task], list[Task]]:
         """Split `runs` into the tasks that may start and the cancelled ones."""
         if not (self._state.unwanted or self._cancelled.is_open):
             return runs, []
-        unwanted = [task for task in runs if self.is_unwanted(task.key)]
-        return [task for task in runs if not self.is_unwanted(task.key)], unwanted
+        unwanted = [task for task in runs if self.is_cancelled(task.key)]
+        return [task for task in runs if not self.is_cancelled(task.key)], unwanted
 
     def turn(self, now: float) -> None:
         if not self._state.number:
             return
-        orders = self._cancelled.update(self._state, self._in_hand, now)
+        orders = self._cancelled.update(self._state, self._in_flight, now)
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
             if orders.interrupt:
                 self._executor.return_or_interrupt(orders.interrupt, kill_after_s=None)
             if orders.kill:
                 self._executor.return_or_interrupt(orders.kill, kill_after_s=KILL_AFTER_S)
-        self._hear(now)
-        self._tell(now)
+        self._finish_report(now)
+        self._send_report(now)
 
-    def _in_hand(self, keys: Iterable[int]) -> Mapping[int, bool]:
+    def _in_flight(self, keys: Iterable[int]) -> Mapping[int, bool]:
         """Map each of `keys` that is in flight here to whether it is running or queued in the executor."""
         found: dict[int, bool] = {}
         for key in keys:
-            state = self._claimed.state(key)
+            state = self._life.state(key)
             if state is not None:
                 found[key] = state is State.RUNNING
-            elif self._undisturbed.is_running(key):
+            elif self._fast_path.is_running(key):
                 found[key] = True
-            elif self._undisturbed.is_becoming_final(key):
+            elif self._fast_path.is_becoming_final(key):
                 found[key] = False
         return found
 
-    def _hear(self, now: float) -> None:
-        if self._call is None or not self._call[2].done():
+    def _finish_report(self, now: float) -> None:
+        if self._pending is None or not self._pending.future.done():
             return
-        (session, report, call), self._call = self._call, None
+        (session, report, call), self._pending = self._pending, None
         if (error := call.exception()) is None:
             self._reported = max(self._reported, (session, report.number))
             self._cancelled.reported(report)
         else:
-            self._again_at = now + AGAIN_S
+            self._retry_at = now + RETRY_S
             _log.debug("cancellations_not_reported why=%s", error)  # a missing quorum is reported elsewhere
 
-    def _tell(self, now: float) -> None:
+    def _send_report(self, now: float) -> None:
         session = self._keys.session
-        if self._call is not None or session is None or now < self._again_at:
+        if self._pending is not None or session is None or now < self._retry_at:
             return
         if session != self._reported[0]:
             self._cancelled.renewed()
         report = self._cancelled.report()
         if report.started or (session, report.number) > self._reported:
             command = acknowledge(session, report.number, report.started)
-            call = self._keys.command_future(command, timeout_s=TELL_S)
-            self._call = session, report, call
+            call = self._keys.command_future(command, timeout_s=REPORT_TIMEOUT_S)
+            self._pending = _PendingReport(session, report, call)
             call.add_done_callback(lambda _: self._wake())

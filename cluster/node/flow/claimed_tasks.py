@@ -60,16 +60,17 @@ from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
 from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
-LEASE_ENDS_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
+LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0
 
 ToStore = StoreResults | StoreRetry | StoreDead
 
 
 class ClaimedTasks:
-    """`runs` has the tasks to offer to the executor. Completed and returned records are appended to `settled`.
+    """The shell around `TaskLife`, the state machine of claimed tasks.
 
-    `starting` counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
+    It appends the tasks to offer to the executor to `runs`, and completed or returned records to `settled`. `starting`
+    counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
     """
 
     def __init__(
@@ -82,91 +83,96 @@ class ClaimedTasks:
         notes: RunNotes,
         settled: list[Complete | GiveBack],
         *,
-        heard: Callable[[], None],
+        wake: Callable[[], None],
     ) -> None:
         self._prefix, self._keys, self._executor = retrying.prefix, keys, executor
         self._retrying, self.store, self._notes = retrying, store, notes
         self._settled = settled
-        self._asking = LedgerCalls(keys, heard)
+        self._ledger_calls = LedgerCalls(keys, wake)
         self.failures = FailureLog()
         self._checks: list[Task] = []
         self._starting: dict[int, tuple[str, str]] = {}
-        self.session, self._is_held, self._lease_sent = 0, True, (0, 0.0)
-        self.flow = life
+        self.session, self._has_lease, self._lease_sent = 0, True, (0, 0.0)
+        self.life = life
         self.runs: list[Task] = []
         self.starting: Counter[tuple[str, str]] = Counter()
         names = ("claimed", "recovered", "checked", "retried", "doubted", "done", "dead", "cancelled")
         self.counters = dict.fromkeys((*names, "expired", "abandoned", "overtaken"), 0)
 
-    def hear(self, event: Event, now: float) -> None:
-        for instruction in self.flow.handle(event, now):
-            self._carry_out(instruction)
+    def handle(self, event: Event, now: float) -> None:
+        for instruction in self.life.handle(event, now):
+            self._execute(instruction)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
         """Process the outcomes of runs and checks of the keys in `TaskLife`."""
-        plain: list[int] = []
+        without_results: list[int] = []
         with_results: list[Outcome] = []
         endings: list[RunEnd] = []
         for outcome in outcomes:
             if outcome.checked is not None:
                 self.counters["checked"] += 1
-                self._unreserve([outcome.seq])
+                self._release_slots([outcome.seq])
                 answer, why = outcome.checked
                 if answer is Answer.DONE:
-                    self._note(
+                    self._record_run(
                         outcome.seq,
                         RunState.DONE,
                         error=f"not run: the check reported that the task had already taken effect ({why})",
                     )
-                self.hear(CheckAnswered(key=outcome.seq, answer=answer, why=why), now)
+                self.handle(CheckAnswered(key=outcome.seq, answer=answer, why=why), now)
             elif outcome.status is not Status.DONE:
-                record = self.flow.record(outcome.key)
+                record = self.life.record(outcome.key)
                 if record is not None:
                     endings.append(self._ending(outcome, record))
             elif outcome.result is None:
-                plain.append(outcome.key)
+                without_results.append(outcome.key)
             else:
                 with_results.append(outcome)
         run_s = {one.key: one.wall_s for one in outcomes if one.status is Status.DONE and one.checked is None}
         for key in self._notes.chosen(list(run_s)):
-            self._note(key, RunState.DONE, run_s=run_s[key])
-        if plain:
-            self.hear(RunsSucceeded(keys=plain), now)
+            self._record_run(key, RunState.DONE, run_s=run_s[key])
+        if without_results:
+            self.handle(RunsSucceeded(keys=without_results), now)
         if with_results:
             keys = [outcome.key for outcome in with_results]
-            self.hear(RunsSucceeded(keys=keys, results=[outcome.result or b"" for outcome in with_results]), now)
+            self.handle(RunsSucceeded(keys=keys, results=[outcome.result or b"" for outcome in with_results]), now)
         if endings:
-            self.hear(RunsEnded(endings=endings), now)
+            self.handle(RunsEnded(endings=endings), now)
 
     def turn(self, now: float) -> None:
         """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls."""
-        for what, places in self.store.stored(now):
-            self.hear(
-                WriteAcked(keys=[what.keys[at] for at in places] if isinstance(what, StoreResults) else [what.key]), now
+        for request, positions in self.store.stored(now):
+            self.handle(
+                WriteAcked(
+                    keys=[request.keys[position] for position in positions]
+                    if isinstance(request, StoreResults)
+                    else [request.key]
+                ),
+                now,
             )
         self.store.send_again(now)
-        for event in self._asking.events(now):
+        for event in self._ledger_calls.events(now):
             self._count(event)
-            self.hear(event, now)
-        self._look_at_lease(now)
-        due = self.flow.next_due()
+            self.handle(event, now)
+        self._check_lease(now)
+        due = self.life.next_due()
         if due is not None and due <= now:
-            self.hear(Tick(), now)
+            self.handle(Tick(), now)
         if self._checks:
-            self._check()
-        self._asking.send(now)
+            self._send_checks()
+        self._ledger_calls.send(now)
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        due = self.flow.next_due()
+        due = self.life.next_due()
         if due is not None:
             longest_s = min(longest_s, max(0.0, due - now))
-        return self._asking.wait_s(now, longest_s)
+        return self._ledger_calls.wait_s(now, longest_s)
 
     @property
-    def repeats(self) -> int:
-        return self._asking.repeats
+    def ledger_retries(self) -> int:
+        return self._ledger_calls.repeats
 
-    def _look_at_lease(self, now: float) -> None:
+    def _check_lease(self, now: float) -> None:
         session, until = self._keys.lease()
         if (session, until) != self._lease_sent:
             self._lease_sent = session, until
@@ -174,12 +180,12 @@ class ClaimedTasks:
         if not session:
             return
         if session != self.session:
-            self.session, self._is_held = session, True
-            self.hear(SessionOpened(session=session), now)
-        is_held = until - LEASE_ENDS_S > now
-        if is_held != self._is_held:
-            self._is_held = is_held
-            self.hear(LeaseChanged(is_held=is_held), now)
+            self.session, self._has_lease = session, True
+            self.handle(SessionOpened(session=session), now)
+        is_held = until - LEASE_MARGIN_S > now
+        if is_held != self._has_lease:
+            self._has_lease = is_held
+            self.handle(LeaseChanged(is_held=is_held), now)
 
     def _ending(self, outcome: Outcome, record: Record) -> RunEnd:
         key, ending = outcome.key, ENDINGS[outcome.status]
@@ -189,14 +195,14 @@ class ClaimedTasks:
             self._notes.failed(key, outcome.wall_s)
         return describe_end(ending, outcome, record, self._retrying)
 
-    def _note(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
-        """Note a run for the history. A run without a claim counts as the first attempt."""
-        record = self.flow.record(key)
+    def _record_run(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
+        """Record a run in the history. A run without a claim counts as the first attempt."""
+        record = self.life.record(key)
         if record is not None:
-            attempt = self.flow.holds(key)[0] or 1
+            attempt = self.life.holds(key)[0] or 1
             self._notes.note(key, record.value, state, attempt=attempt, run_s=run_s, error=error)
 
-    def _check(self) -> None:
+    def _send_checks(self) -> None:
         try:
             self._executor.check(self._checks)
         except ExecutorFull:
@@ -209,7 +215,7 @@ class ClaimedTasks:
         counters = self.counters
         match event:
             case ClaimAnswered():
-                self._unreserve(event.keys)
+                self._release_slots(event.keys)
                 answers = distinct(event.answers)
                 for number, count in Counter(map(id, event.answers)).items():
                     kind = answers[number].kind
@@ -221,35 +227,35 @@ class ClaimedTasks:
                 counters[event.outcome] += len(event.keys) - overtaken
                 if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
                     for key in self._notes.chosen(event.keys):
-                        self._note(key, RunState(event.outcome))
+                        self._record_run(key, RunState(event.outcome))
             case DoubtAnswered():
                 counters["doubted"] += len(event.doubted)
             case _:
                 pass
 
-    def _reserve(self, tasks: Iterable[Task]) -> None:
-        works = {task.seq: (task.handler, task.kind) for task in tasks}
-        self._starting |= works
-        self.starting.update(works.values())
+    def _reserve_slots(self, tasks: Iterable[Task]) -> None:
+        queues = {task.seq: (task.handler, task.kind) for task in tasks}
+        self._starting |= queues
+        self.starting.update(queues.values())
 
-    def _unreserve(self, keys: Iterable[int]) -> None:
+    def _release_slots(self, keys: Iterable[int]) -> None:
         self.starting -= Counter(filter(None, map(self._starting.pop, keys, repeat(None))))
 
-    def _carry_out(self, instruction: Instruction) -> None:
+    def _execute(self, instruction: Instruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                self._reserve(record.task for record in self.flow.records(key for key, _ in pairs))
-                self._asking.add(instruction)
+                self._reserve_slots(record.task for record in self.life.records(key for key, _ in pairs))
+                self._ledger_calls.add(instruction)
             case Doubt(key=key, why=why):
-                self._note(key, RunState.IN_DOUBT, error=why)
-                self._asking.add(instruction)
+                self._record_run(key, RunState.IN_DOUBT, error=why)
+                self._ledger_calls.add(instruction)
             case Release() | Fail() | MarkClaimed() | MarkUnclaimed():
-                self._asking.add(instruction)
+                self._ledger_calls.add(instruction)
             case Run(tasks=tasks):
                 self.runs += tasks
             case Check(tasks=tasks):
                 self._checks += tasks
-                self._reserve(tasks)
+                self._reserve_slots(tasks)
             case Stop(keys=keys):
                 self._executor.return_or_interrupt(keys, kill_after_s=KILL_AFTER_S)
             case StoreResults(keys=keys, results=results):
@@ -263,13 +269,13 @@ class ClaimedTasks:
                 assert_never(instruction)
 
     def _store(self, instruction: StoreRetry | StoreDead) -> None:
-        record = self.flow.record(instruction.key)
+        record = self.life.record(instruction.key)
         assert record is not None, "a copy of a task that is not here"
         envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)
         match instruction:
             case StoreRetry():
                 self.counters["retried"] += instruction.is_counted
-                self.failures.again(
+                self.failures.retrying(
                     envelope.handler, instruction.key, instruction.attempt, instruction.after_s, instruction.error
                 )
                 self._notes.note(

@@ -19,34 +19,34 @@ class FailureLog:
     """Logs the first line of each error. One thread records failures, and any thread may copy the counters."""
 
     def __init__(self) -> None:
-        self._second_ends_s, self._said, self._unsaid = 0.0, 0, 0
+        self._second_ends_s, self._logged, self._suppressed = 0.0, 0, 0
         self.retried: Counter[str] = Counter()
         self.dead: Counter[str] = Counter()
 
-    def again(self, handler: str, key: int, attempt: int, after_s: float, error: str) -> None:
+    def retrying(self, handler: str, key: int, attempt: int, after_s: float, error: str) -> None:
         self.retried[handler] += 1
-        self._say(logging.WARNING, "run_failed", handler, key, attempt, f"retrying in {after_s:.1f} s: {error}")
+        self._write(logging.WARNING, "run_failed", handler, key, attempt, f"retrying in {after_s:.1f} s: {error}")
 
     def died(self, handler: str, key: int, attempt: int, reason: str) -> None:
         self.dead[handler] += 1
-        self._say(logging.ERROR, "task_died", handler, key, attempt, reason)
+        self._write(logging.ERROR, "task_died", handler, key, attempt, reason)
 
     def turn(self, now: float, *, is_stopping: bool) -> None:
         """Report the suppressed lines once per second, or immediately if there may be no later turn."""
         is_new_second = now >= self._second_ends_s
-        if self._unsaid and (is_new_second or is_stopping):
+        if self._suppressed and (is_new_second or is_stopping):
             _log.warning(
                 "more_runs_failed count=%d: these failures were not logged individually; see `quorate tasks` and `quorate dead list`",
-                self._unsaid,
+                self._suppressed,
             )
-            self._unsaid = 0
+            self._suppressed = 0
         if is_new_second:
-            self._second_ends_s, self._said = now + 1.0, 0
+            self._second_ends_s, self._logged = now + 1.0, 0
 
-    def _say(self, level: int, what: str, handler: str, key: int, attempt: int, why: str) -> None:
-        if self._said >= LINES_A_SECOND_MAX:
-            self._unsaid += 1
+    def _write(self, level: int, event: str, handler: str, key: int, attempt: int, why: str) -> None:
+        if self._logged >= LINES_A_SECOND_MAX:
+            self._suppressed += 1
             return
-        self._said += 1
+        self._logged += 1
         task = LoggedTask(handler, key, attempt)
-        _log.log(level, "%s why=%s", what, why.partition("\n")[0], extra={"task": task})
+        _log.log(level, "%s why=%s", event, why.partition("\n")[0], extra={"task": task})

@@ -1,7 +1,7 @@
 """Carries out the instructions of `FastPath`, and feeds marks and Kafka's acknowledgments back to it (shell).
 
-The flow thread owns this object. It handles up to a hundred thousand tasks per second, so it works in batches wherever
-it can.
+The fast path runs the first attempt of an at-least-once task, which needs no claim. The flow thread owns this object.
+It handles up to a hundred thousand tasks per second, so it works in batches wherever it can.
 """
 
 from __future__ import annotations
@@ -41,76 +41,76 @@ ToStore = StoreResults | StoreDead
 
 
 class FastPathTasks:
-    """`runs` has the tasks to offer to the executor. Completed and returned records are appended to `settled`."""
+    """Appends the tasks to offer to the executor to `runs`, and completed or returned records to `settled`."""
 
     def __init__(
         self,
         prefix: str,
         keys: KeyService,
-        flow: FastPath,
+        fast_path: FastPath,
         store: ReliableStore[ToStore],
         notes: RunNotes,
         settled: list[Complete | GiveBack],
         *,
-        heard: Callable[[], None],
+        wake: Callable[[], None],
     ) -> None:
         self._prefix, self.store, self._settled = prefix, store, settled
-        self._calls, self._notes = LedgerCalls(keys, heard), notes
+        self._ledger_calls, self._notes = LedgerCalls(keys, wake), notes
         self.overtaken = 0
-        self.flow = flow
-        self.buried: Counter[str] = Counter()  # tasks that were dead-lettered without running, by handler
+        self.fast_path = fast_path
+        self.dead_lettered: Counter[str] = Counter()  # tasks that were dead-lettered without running, by handler
         self.runs: list[Task] = []
         self.counters = dict.fromkeys(("marked", "done", "dead", "cancelled", "expired"), 0)
 
     @property
-    def repeats(self) -> int:
-        return self._calls.repeats
+    def ledger_retries(self) -> int:
+        return self._ledger_calls.repeats
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        return self._calls.wait_s(now, longest_s)
+        return self._ledger_calls.wait_s(now, longest_s)
 
-    def hear(self, event: Event) -> None:
-        for instruction in self.flow.handle(event):
-            self._carry_out(instruction)
+    def handle(self, event: Event) -> None:
+        for instruction in self.fast_path.handle(event):
+            self._execute(instruction)
 
-    def _stored(self, what: ToStore, places: Sequence[int]) -> None:
-        match what:
+    def _stored(self, request: ToStore, positions: Sequence[int]) -> None:
+        match request:
             case StoreDead(key=None, complete=complete):
                 if complete is not None:
                     self._settled.append(complete)
             case StoreResults(keys=keys):
-                self.hear(Stored(keys=[keys[place] for place in places]))
+                self.handle(Stored(keys=[keys[position] for position in positions]))
             case StoreDead(key=int(key)):
-                self.hear(Stored(keys=[key]))
+                self.handle(Stored(keys=[key]))
 
     def turn(self, now: float, *, is_awaited: bool) -> None:
         """Process what was stored and marked, and send new marks."""
-        self._calls.is_awaited = is_awaited
-        for what, places in self.store.stored(now):
-            self._stored(what, places)
+        self._ledger_calls.is_awaited = is_awaited
+        for request, positions in self.store.stored(now):
+            self._stored(request, positions)
         self.store.send_again(now)
-        for event in self._calls.events(now):
+        for event in self._ledger_calls.events(now):
             assert isinstance(event, MarkAnswered), "nothing else is asked here"
             keys = event.keys
             if ExecuteAnswer.OVERTAKEN in event.answers:
                 pairs = list(zip(event.keys, event.answers, strict=True))
-                again = [key for key, answer in pairs if answer is ExecuteAnswer.OVERTAKEN]
+                overtaken = [key for key, answer in pairs if answer is ExecuteAnswer.OVERTAKEN]
                 keys = [key for key, answer in pairs if answer is not ExecuteAnswer.OVERTAKEN]
-                self.overtaken += len(again)
-                self.hear(Overtaken(keys=again, outcome=event.outcome))
+                self.overtaken += len(overtaken)
+                self.handle(Overtaken(keys=overtaken, outcome=event.outcome))
             if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
-                self._notes.ended(*self.flow.values(self._notes.chosen(keys)), RunState(event.outcome))
+                self._notes.ended(*self.fast_path.values(self._notes.chosen(keys)), RunState(event.outcome))
             self.counters["marked"] += len(keys)
             self.counters[event.outcome] += len(keys)
-            self.hear(Marked(keys=keys))
-        self._calls.send(now)
+            self.handle(Marked(keys=keys))
+        self._ledger_calls.send(now)
 
-    def _carry_out(self, instruction: Instruction) -> None:
+    def _execute(self, instruction: Instruction) -> None:
         match instruction:
             case Run():
                 self.runs += instruction.tasks
             case Mark():
-                self._calls.add(MarkUnclaimed(keys=instruction.keys, outcome=instruction.outcome))
+                self._ledger_calls.add(MarkUnclaimed(keys=instruction.keys, outcome=instruction.outcome))
             case Complete() | GiveBack():
                 self._settled.append(instruction)
             case StoreResults(keys=keys, results=results):
@@ -120,7 +120,7 @@ class FastPathTasks:
                 raw_key, origin = instruction.raw_key, ""
                 if key is not None and queue is not None:
                     self._notes.note(key, value, RunState.DEAD, error=instruction.reason)
-                    self.buried[decode_envelope(value).handler] += 1
+                    self.dead_lettered[decode_envelope(value).handler] += 1
                     raw_key, value = encode_key(key), with_tenant(value, queue.tenant)
                     origin = lane_topic(self._prefix, queue.lane, queue.priority)
                 dead = encode_dead(instruction.reason, value, topic=origin)

@@ -1,7 +1,8 @@
 """The one thread that owns a node's queues and its tasks in flight (shell).
 
 It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from
-the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor.
+the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor. Each
+pass through its loop is called a *turn*.
 """
 
 from __future__ import annotations
@@ -43,8 +44,8 @@ from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 TICK_S, IDLE_TICK_S = 0.05, 0.25
-DRAIN_LOOK_S = 0.02
-AWAITED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
+DRAIN_POLL_S = 0.02
+WAITERS_EXPECTED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
 HELD_BYTES_MAX = 256 << 20  # of records in flight; above it, nothing is dispatched
 COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
@@ -70,7 +71,7 @@ class Connection(Protocol):
 
 
 class FlowThread:
-    """Any thread may use the public attributes and methods.
+    """The `flow` thread. Any thread may use the public attributes and methods.
 
     Attributes:
         is_resting: Set this to start no more tasks here. Waiting tasks are still lent.
@@ -95,12 +96,17 @@ class FlowThread:
         self._queues = TaskQueues(context.keys, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
-        self.retried, self.died, self.envelope, self.in_hand = tasks.retried, tasks.died, tasks.envelope, tasks.keys
-        self.is_running, self.place, self.lose_ledger = tasks.runs, tasks.place, tasks.life.lose_ledger
+        self.retried, self.died, self.envelope, self.keys_in_flight = (
+            tasks.retried,
+            tasks.died,
+            tasks.envelope,
+            tasks.keys,
+        )
+        self.is_running, self.place, self.lose_ledger = tasks.is_task_running, tasks.place, tasks.life.lose_ledger
         self.is_resting = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self.tenant_news = threading.Event()
-        self._turning = threading.Lock()
+        self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
         self._publish_s = self._awaited_until_s = 0.0
         self._thread = WatchedThread("flow", self._run, failed)
@@ -125,19 +131,19 @@ class FlowThread:
         return time.monotonic() < self._awaited_until_s
 
     def note_waiter(self) -> None:
-        self._awaited_until_s = time.monotonic() + AWAITED_S
+        self._awaited_until_s = time.monotonic() + WAITERS_EXPECTED_S
 
     def offer_due(self, records: RawRecords) -> None:
-        """Run these due tasks from a delay tier if there is room. Each is later completed or given back."""
+        """Run these due tasks from a delay tier if there is capacity. Each is later completed or given back."""
         self._inbox.put(records)
 
     def revoked(self, place: RecordPlace) -> None:
-        """Start no more of the due tasks from this place, and claim those that are running."""
+        """Start no more of the due tasks from this source, and claim those that are running."""
         self._inbox.put(place)
 
     def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
         """Call `allot` between two turns of the flow thread."""
-        with self._turning:
+        with self._turn_lock:
             allotted = allot(self._queues.tenants)
             if self._queues.tenants.woken:
                 self._inbox.wake()
@@ -145,7 +151,7 @@ class FlowThread:
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
         """Call `Index.open_offsets` between two turns of the flow thread."""
-        with self._turning:
+        with self._turn_lock:
             return self._queues.open_offsets(handler, tenant)
 
     def stop_running(self) -> None:
@@ -157,7 +163,7 @@ class FlowThread:
         """Wait until every task that has run is marked and completed. Return False at the deadline."""
         deadline = time.monotonic() + timeout_s
         while len(self._tasks) and self._thread.is_alive() and time.monotonic() < deadline:
-            time.sleep(DRAIN_LOOK_S)
+            time.sleep(DRAIN_POLL_S)
         return not len(self._tasks)
 
     def stop(self, timeout_s: float = 5.0) -> None:
@@ -169,7 +175,7 @@ class FlowThread:
         while not self._thread.stopping.is_set():
             now, tick_s = time.monotonic(), TICK_S if len(self._tasks) or self.waiting else IDLE_TICK_S
             items = self._inbox.take(self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start())))
-            with self._turning:
+            with self._turn_lock:
                 self._turn(items, time.monotonic(), time.time_ns() // 1_000_000)
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
@@ -177,46 +183,47 @@ class FlowThread:
         self._is_connected = not self._connection.is_cut_off
         tasks.follow_cancellations(now)
         for item in items:
-            self._hear(item, now, wall_ms)
+            self._handle(item, now, wall_ms)
         for copy, positions in self._copies.stored(now):
             queues.copied(copy, positions)
         self._copies.send_again(now)
-        self._settle(now)
+        self._report_settled(now)
         if self._may_start() and queues.has_candidates():
-            bytes_room = HELD_BYTES_MAX - tasks.held_bytes
-            self._carry_out(queues.dispatch(tasks.capacity(), bytes_room, now, wall_ms), now)
+            free_bytes = HELD_BYTES_MAX - tasks.held_bytes
+            self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
         has_waiters = now < self._awaited_until_s or self._context.others.directory().has_waiters
         tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
-        self._settle(now)
-        self._carry_out(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
+        self._report_settled(now)
+        self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
 
     def _may_start(self) -> bool:
-        is_open = self._tasks.is_running and self._is_connected and not self.is_resting
-        return is_open and not self._tasks.life.is_isolating
+        is_active = self._tasks.is_running and self._is_connected and not self.is_resting
+        return is_active and not self._tasks.life.is_isolating
 
-    def _hear(self, item: Item, now: float, wall_ms: int) -> None:
+    def _handle(self, item: Item, now: float, wall_ms: int) -> None:
         tasks, queues = self._tasks, self._queues
         match item:
             case DoneKeys(keys=keys, run_s=run_s):
                 self._charge_tenants(run_s.items())
-                tasks.hand_over.done(keys, run_s, now)
+                tasks.router.done(keys, run_s, now)
             case list():
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
-                tasks.hand_over.ended(item, now)
+                tasks.router.ended(item, now)
             case Signal():
                 if item is Signal.STOP:
                     tasks.stopping(now)
             case PeerMessage(peer=peer, data=data):
-                self._carry_out(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
+                self._execute(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
             case RawRecords():
-                self._carry_out(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
+                self._execute(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
             case RecordPlace():
                 tasks.revoke(item.origin, now)
             case _:
-                self._carry_out(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
+                self._execute(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
 
     def _charge_tenants(self, run_times: Iterable[tuple[int, float]]) -> None:
+        """Correct each tenant's fair share by how far its tasks' run times differed from the estimate."""
         if not self._has_tenants:
             return
         capacity = self._context.executor.capacity()
@@ -224,19 +231,19 @@ class FlowThread:
             if (place := self._tasks.place(key)) is not None:
                 self._queues.ran(place.queue, run_s - capacity.mean_s(*place.queue[:2]))
 
-    def _settle(self, now: float) -> None:
+    def _report_settled(self, now: float) -> None:
         settled = self._tasks.settled
         for each in settled:
             report = self._queues.complete if isinstance(each, Complete) else self._queues.give_back
-            self._carry_out(report(each.place, each.offsets), now)
+            self._execute(report(each.place, each.offsets), now)
         settled.clear()
 
-    def _carry_out(self, instructions: Sequence[Instruction], now: float) -> None:
+    def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
         tasks = self._tasks
         for instruction in instructions:
             match instruction:
                 case Deliver(records=records) if tasks.life.is_isolating:
-                    # These were chosen or asked for before the suspect arrived, and must not run beside it.
+                    # A task that may have crashed its node runs alone. These were dispatched before it arrived.
                     tasks.settled.append(GiveBack(place=records.place, offsets=records.offsets))
                 case Deliver(records=records, claims=claims):
                     self._queues.counters["delivered"] += len(records.offsets)
@@ -271,6 +278,7 @@ class FlowThread:
                     assert_never(instruction)
 
     def _publish(self, now: float) -> None:
+        """Update the attributes that other threads read."""
         if self._queues.tenants.has_news:
             self._queues.tenants.has_news = False
             self.tenant_news.set()
@@ -281,7 +289,7 @@ class FlowThread:
                 waiting += self._queues.waiting()
             paused, handlers = state.rules.paused, self._context.executor.handlers
             self.waiting = {
-                work: count for work, count in waiting.items() if work[0] in handlers and work[0] not in paused
+                queue: count for queue, count in waiting.items() if queue[0] in handlers and queue[0] not in paused
             }
             self._context.executor.expect(self.waiting)
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX

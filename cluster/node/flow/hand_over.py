@@ -1,7 +1,7 @@
-"""Moves tasks from `FastPath` to `TaskLife`, so that a key is in only one of the two cores (flow thread only).
+"""Routes records and outcomes to `FastPath` or `TaskLife`, so that a key is in only one of them (flow thread only).
 
-First runs of at-least-once tasks are in `FastPath`. `TaskLife` adopts such a task if it fails, if its partition is lost
-while it runs, or if another record with its key arrives and needs a claim.
+First runs of at-least-once tasks need no claim, and are in `FastPath`. `TaskLife`, the full state machine, adopts such
+a task if it fails, if its partition is lost while it runs, or if another record with its key arrives and needs a claim.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from quorate.cluster.values.formats.history_block import RunState
 from quorate.executor import Outcome, Status
 
 
-class HandOver:
-    """Routes records and outcomes to their core. `counters` counts the unclaimed runs that died or were lost."""
+class TaskRouter:
+    """Routes tasks to their state machine. `counters` counts the unclaimed runs whose worker died or was lost."""
 
     def __init__(
         self,
-        tasks: FastPathTasks,
+        unclaimed: FastPathTasks,
         claimed: ClaimedTasks,
         cancels: CancelReporter,
         handlers: Container[str],
@@ -37,97 +37,97 @@ class HandOver:
         notes: RunNotes,
     ) -> None:
         self.counters = {Ending.DIED.value: 0, Ending.LOST.value: 0}
-        self._tasks, self._claimed = tasks, claimed
+        self._unclaimed, self._claimed = unclaimed, claimed
         self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
 
     def arrived(self, event: claims.RecordsArrived, now: float) -> None:
         """Pass records to `TaskLife`. A key in `FastPath` is adopted if it is running, and else stays there."""
         records = event.records
-        if len(self._tasks.flow):
+        if len(self._unclaimed.fast_path):
             records = []
             for record in event.records:
                 key = record.task.key
-                if self._tasks.flow.is_becoming_final(key):
-                    self._tasks.flow.add_duplicate(key, (record.place, record.offset, record.value))
+                if self._unclaimed.fast_path.is_becoming_final(key):
+                    self._unclaimed.fast_path.add_duplicate(key, (record.place, record.offset, record.value))
                     continue
-                if self._tasks.flow.is_running(key):
+                if self._unclaimed.fast_path.is_running(key):
                     self.adopt([key], now)
                 records.append(record)
         if records:
-            self._claimed.hear(claims.RecordsArrived(records=records), now)
+            self._claimed.handle(claims.RecordsArrived(records=records), now)
 
     def adopt(self, keys: Sequence[int], now: float, *, is_revoked: bool = False) -> None:
         """Move running tasks, and any duplicate records of their keys, from `FastPath` to `TaskLife`."""
-        first: list[Record] = []
-        doubles: list[Record] = []
+        originals: list[Record] = []
+        duplicates: list[Record] = []
         for key in keys:
-            entry, *others = (self._record(key, entry) for entry in self._tasks.flow.remove_running(key))
-            first.append(entry)
-            doubles += others
-        if first:
-            self._claimed.hear(claims.RunsAdopted(records=first, is_revoked=is_revoked), now)
-        if doubles:
-            self._claimed.hear(claims.RecordsArrived(records=doubles), now)
+            entry, *others = (self._record(key, entry) for entry in self._unclaimed.fast_path.remove_running(key))
+            originals.append(entry)
+            duplicates += others
+        if originals:
+            self._claimed.handle(claims.RunsAdopted(records=originals, is_revoked=is_revoked), now)
+        if duplicates:
+            self._claimed.handle(claims.RecordsArrived(records=duplicates), now)
 
     def _record(self, key: int, entry: Entry) -> Record:
         place, offset, value = entry
-        one = decode_envelope(value)
-        task = task_of(key, one, place.queue.priority)
-        return Record(task, one.after, place, offset, self._terms.terms_if_any(one.handler), value)
+        envelope = decode_envelope(value)
+        task = task_of(key, envelope, place.queue.priority)
+        return Record(task, envelope.after, place, offset, self._terms.terms_if_any(envelope.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
         """Process runs that returned None. Usually only `FastPath` needs to be notified."""
-        if self._cancels.is_open or not self._claimed.flow.keys().isdisjoint(keys):
+        if self._cancels.is_open or not self._claimed.life.keys().isdisjoint(keys):
             self.ended([Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys], now)
         else:
             self._succeeded(Done(keys=keys), run_s)
 
     def _succeeded(self, event: Done, run_s: Mapping[int, float]) -> None:
-        if noted := self._notes.chosen(event.keys, run_s):
-            self._notes.ended(*self._tasks.flow.values(noted), RunState.DONE, run_s)
-        self._tasks.hear(event)
+        if sampled := self._notes.chosen(event.keys, run_s):
+            self._notes.ended(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
+        self._unclaimed.handle(event)
 
     def ended(self, outcomes: list[Outcome], now: float) -> None:
         self._cancels.ended(outcomes)
-        plain: list[int] = []
+        without_results: list[int] = []
         keys: list[int] = []
         results: list[bytes] = []
         run_s: dict[int, float] = {}
-        of_claimed: list[Outcome] = []
+        claimed_outcomes: list[Outcome] = []
         failed: list[int] = []
-        held = self._claimed.flow.keys()
+        claimed_keys = self._claimed.life.keys()
         for outcome in outcomes:
-            if outcome.seq in held:  # a check's `key` may differ from its `seq`
-                of_claimed.append(outcome)
+            if outcome.seq in claimed_keys:  # a check's `key` may differ from its `seq`
+                claimed_outcomes.append(outcome)
             elif outcome.status is not Status.DONE:
                 if self._is_failure(outcome):
                     failed.append(outcome.key)
-                    of_claimed.append(outcome)
+                    claimed_outcomes.append(outcome)
             else:
                 if outcome.wall_s >= LONG_S:
                     run_s[outcome.key] = outcome.wall_s
                 if outcome.result is None:
-                    plain.append(outcome.key)
+                    without_results.append(outcome.key)
                 else:
                     keys.append(outcome.key)
                     results.append(outcome.result)
-        if plain:
-            self._succeeded(Done(keys=plain), run_s)
+        if without_results:
+            self._succeeded(Done(keys=without_results), run_s)
         if keys:
             self._succeeded(Done(keys=keys, results=results), run_s)
         if failed:
             self.adopt(failed, now)
-        if of_claimed:
-            self._claimed.ended(of_claimed, now)
+        if claimed_outcomes:
+            self._claimed.ended(claimed_outcomes, now)
 
     def _is_failure(self, outcome: Outcome) -> bool:
         """Return whether an unsuccessful unclaimed run is a failure. Other endings are passed to `FastPath` here."""
         ending = ENDINGS[outcome.status]
-        if self._cancels.is_unwanted(outcome.key):
+        if self._cancels.is_cancelled(outcome.key):
             ending = Ending.CANCELLED  # a cancelled task is not retried, however it ended
         if ending is Ending.DIED or ending is Ending.LOST:
             self.counters[ending.value] += 1
-        place = self._tasks.flow.place(outcome.key)
+        place = self._unclaimed.fast_path.place(outcome.key)
         if place is None:
             return False
         # If the node has the handler, only some of its workers lack it.
@@ -135,5 +135,7 @@ class HandOver:
             ending is Ending.MISSING and place.queue.handler in self._handlers
         ):
             return True
-        self._tasks.hear(RunAborted(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending))
+        self._unclaimed.handle(
+            RunAborted(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending)
+        )
         return False

@@ -11,12 +11,12 @@ from quorate.cluster.values.log.log_events import LogEvent, Scanned
 from quorate.cluster.values.log.records import RawRecords, RecordPlace
 from quorate.executor import Outcome
 
-ITEMS_MAX = 1000  # in one turn
+ITEMS_MAX = 1000  # per call of `take`
 SCANS_MAX = 24  # batches that the flow thread has not indexed yet
 
 
 class Signal(enum.Enum):
-    WAKE = "wake"  # something has changed that the flow thread looks at in every turn
+    WAKE = "wake"  # something has changed that the flow thread checks on every pass
     STOP = "stop"  # the node is stopping, so nothing starts any more
 
 
@@ -37,11 +37,14 @@ Item = LogEvent | PeerMessage | RawRecords | RecordPlace | list[Outcome] | DoneK
 
 
 class FlowInbox:
-    """`is_index_full` is set by the flow thread, and stops the scanner."""
+    """An unbounded queue. Only the log scanner is throttled: it reads no more from Kafka while `has_room` is false.
+
+    The flow thread sets `is_index_full`.
+    """
 
     def __init__(self) -> None:
         self._items: queue.SimpleQueue[Item] = queue.SimpleQueue()
-        self._run_s: Mapping[int, float] = {}  # of the next `done`
+        self._run_s: Mapping[int, float] = {}  # run times for the next call of `done`
         self._scans_put = self._scans_taken = 0  # each is written by one thread
         self.is_index_full = False
 

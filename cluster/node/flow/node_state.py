@@ -37,7 +37,7 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """The node's state as the flow thread sees it. `key in state` is true for a key in flight in either core."""
+    """The node's state as the flow thread sees it. `key in state` is true for a key in flight here."""
 
     def __init__(self, context: FlowContext, fast_path: FastPath, life: TaskLife) -> None:
         self._context, self._handlers = context, context.executor.handlers

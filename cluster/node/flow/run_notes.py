@@ -19,78 +19,77 @@ from quorate.cluster.values.log.delay_tiers import due_ms
 
 KEPT_A_SECOND = 2_000
 BURST = 5_000
-PIECE = 100
+REOPEN_TOKENS = 100
 LONG_S = 0.001  # shorter runs are reported as 0
-NOTED_MAX = 200_000  # bounds the buffer while it is not being stored
+BUFFER_MAX = 200_000  # bounds the buffer while it is not being stored
 FAILED_MAX = 10_000
-_new = tuple.__new__  # does the same as EndedRun._make, at half the cost
+_new_tuple = tuple.__new__  # does the same as EndedRun._make, at half the cost
 NO_TIMES: Mapping[int, float] = {}
 
 
-class Allowance:
-    """A token bucket for noting successful runs. For one thread. `left_out` counts all runs that were skipped.
+class RunSampler:
+    """A token bucket for recording successful runs. For one thread. `left_out` counts all runs that were skipped.
 
-    Once empty, it waits for `PIECE` tokens, because noting runs a few at a time costs three times as much per run.
+    Once empty, it waits for `REOPEN_TOKENS`, because recording runs a few at a time costs three times as much per run.
     """
 
     def __init__(self) -> None:
         self.left_out = 0
-        self._room, self._at_ms, self._is_open = float(BURST), 0, True
+        self._tokens, self._refilled_ms, self._is_open = float(BURST), 0, True
 
     def choose(self, keys: Sequence[int], run_s: Mapping[int, float], now_ms: int) -> Sequence[int]:
-        """Return the keys to note. Long runs, which are those in `run_s`, may overdraw the bucket by one burst."""
-        self._room = min(BURST, self._room + max(0, now_ms - self._at_ms) * KEPT_A_SECOND / 1000)
-        self._at_ms = now_ms
-        self._is_open = self._room >= (1 if self._is_open else PIECE)
-        if self._is_open and len(keys) <= self._room:
-            self._room -= len(keys)
+        """Return the keys to record. Long runs, which are those in `run_s`, may overdraw the bucket by one burst."""
+        self._tokens = min(BURST, self._tokens + max(0, now_ms - self._refilled_ms) * KEPT_A_SECOND / 1000)
+        self._refilled_ms = now_ms
+        self._is_open = self._tokens >= (1 if self._is_open else REOPEN_TOKENS)
+        if self._is_open and len(keys) <= self._tokens:
+            self._tokens -= len(keys)
             return keys
         chosen: list[int] = []
         if run_s:
-            chosen += islice((key for key in keys if key in run_s), max(0, int(self._room) + BURST))
+            chosen += islice((key for key in keys if key in run_s), max(0, int(self._tokens) + BURST))
         if self._is_open:
-            chosen += islice((key for key in keys if key not in run_s), max(0, int(self._room) - len(chosen)))
-        self._room -= len(chosen)
+            chosen += islice((key for key in keys if key not in run_s), max(0, int(self._tokens) - len(chosen)))
+        self._tokens -= len(chosen)
         self.left_out += len(keys) - len(chosen)
         return chosen
 
 
 class RunNotes:
-    """The buffer of finished runs. Nothing is noted unless `is_kept` is set. `now_ms` is the wall clock."""
+    """The buffer of finished runs. Nothing is recorded unless `is_kept` is set. `now_ms` is the wall clock."""
 
     def __init__(
         self, *, is_kept: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     ) -> None:
-        self._is_kept, self._now_ms = is_kept, now_ms
-        self._noted: deque[EndedRun] = deque(maxlen=NOTED_MAX)  # each deque operation is atomic
-        self._told_left_out = 0
-        self._allowed = Allowance()
-        self._failed: dict[
-            int, tuple[int, float]
-        ] = {}  # key -> (end time, run time) of failures whose consequence is not decided yet
+        self._is_enabled, self._now_ms = is_kept, now_ms
+        self._buffer: deque[EndedRun] = deque(maxlen=BUFFER_MAX)  # each deque operation is atomic
+        self._reported_left_out = 0
+        self._sampler = RunSampler()
+        # Key -> (end time, run time) of failed runs that have not been retried or dead-lettered yet.
+        self._failed: dict[int, tuple[int, float]] = {}
 
     def take(self) -> tuple[list[EndedRun], int]:
-        """Return the runs noted since the last call, and the number skipped. Only one other thread may call this."""
-        runs = [self._noted.popleft() for _ in range(len(self._noted))]
-        before, self._told_left_out = self._told_left_out, self._allowed.left_out
-        return runs, self._told_left_out - before
+        """Return the runs recorded since the last call, and the number skipped. Only one other thread may call this."""
+        runs = [self._buffer.popleft() for _ in range(len(self._buffer))]
+        before, self._reported_left_out = self._reported_left_out, self._sampler.left_out
+        return runs, self._reported_left_out - before
 
     def cancelled(self, keys: Sequence[int]) -> None:
-        """Note tasks that were cancelled while no node had them in flight, so their handler is unknown. Any thread."""
-        if self._is_kept:
+        """Record tasks that were cancelled while not in flight, so their handler is unknown. Any thread may call it."""
+        if self._is_enabled:
             now_ms = self._now_ms()
-            self._noted.extend(EndedRun(key, "", "", RunState.CANCELLED, 0, now_ms, now_ms) for key in keys)
+            self._buffer.extend(EndedRun(key, "", "", RunState.CANCELLED, 0, now_ms, now_ms) for key in keys)
 
     # Only the flow thread calls the methods below.
 
     def chosen(self, keys: Sequence[int], run_s: Mapping[int, float] = NO_TIMES) -> Sequence[int]:
-        """Return those of the error-free `keys` that should be noted. `run_s` has the run times of long runs."""
-        return self._allowed.choose(keys, run_s, self._now_ms()) if self._is_kept else ()
+        """Return those of the error-free `keys` that should be recorded. `run_s` has the run times of long runs."""
+        return self._sampler.choose(keys, run_s, self._now_ms()) if self._is_enabled else ()
 
     def ended(
         self, keys: Sequence[int], values: Sequence[bytes], state: RunState, run_s: Mapping[int, float] = NO_TIMES
     ) -> None:
-        """Note a batch of first runs, or of tasks that never ran, that ended without an error."""
+        """Record a batch of first runs, or of tasks that never ran, that ended without an error."""
         columns = decode_columns(values) if values else None
         if columns is None:  # at least one task has options
             for key, value in zip(keys, values, strict=True):
@@ -100,13 +99,13 @@ class RunNotes:
         handlers, kinds, _, submitted_ms = columns
         now_ms = repeat(self._now_ms())
         rows = zip(keys, handlers, kinds, repeat(state), repeat(1), submitted_ms, now_ms, run_ms, repeat(""), repeat(0))
-        self._noted.extend(map(_new, repeat(EndedRun), rows))
+        self._buffer.extend(map(_new_tuple, repeat(EndedRun), rows))
 
     def failed(self, key: int, run_s: float) -> None:
         """Remember the timing of a failed run, until `note` records its consequence."""
-        if self._is_kept:
+        if self._is_enabled:
             self._failed[key] = self._now_ms(), run_s
-            if len(self._failed) > FAILED_MAX:  # some are never noted, because another node took the task
+            if len(self._failed) > FAILED_MAX:  # some are never recorded, because another node took the task
                 del self._failed[next(iter(self._failed))]
 
     def note(
@@ -120,13 +119,13 @@ class RunNotes:
         error: str = "",
         after_s: float | None = None,
     ) -> None:
-        """Note one run. `value` is the task's record, and `after_s` is the delay before its retry, if any."""
-        if not self._is_kept:
+        """Record one run. `value` is the task's record, and `after_s` is the delay before its retry, if any."""
+        if not self._is_enabled:
             return
         now_ms = self._now_ms()
         ended_ms, failed_s = self._failed.pop(key, (now_ms, run_s))
         envelope = decode_envelope(value)
-        self._noted.append(
+        self._buffer.append(
             EndedRun(
                 key=key,
                 handler=envelope.handler,

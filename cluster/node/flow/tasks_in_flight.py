@@ -1,7 +1,7 @@
 """The tasks that were dispatched to this node, from their delivery until they are completed or given back (shell).
 
-Two cores share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all others in
-`TaskLife`. The flow thread owns this object.
+Two state machines share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all
+others in `TaskLife`. The flow thread owns this object.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
-from quorate.cluster.node.flow.hand_over import HandOver
+from quorate.cluster.node.flow.hand_over import TaskRouter
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.flow.run_notes import RunNotes
@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 
 
 class TasksInFlight:
-    """Connects the lifecycle cores to the executor, the ledger and Kafka.
+    """Connects the two state machines to the executor, the ledger and Kafka.
 
     Attributes:
         settled: Records that were completed or given back. The caller takes them out.
@@ -59,12 +59,12 @@ class TasksInFlight:
         self._cancels = CancelReporter(context.cancels, keys, executor, self._fast_path, self.life, wake=wake)
         self.sorter = RecordSorter(terms, self.life.keys(), self._cancels.unwanted, context.limits.rules)
         self._unclaimed = FastPathTasks(
-            settings.prefix, keys, self._fast_path, ReliableStore(producer, wake), notes, self.settled, heard=wake
+            settings.prefix, keys, self._fast_path, ReliableStore(producer, wake), notes, self.settled, wake=wake
         )
         self._claimed = ClaimedTasks(
-            keys, executor, self.life, retrying, ReliableStore(producer, wake), notes, self.settled, heard=wake
+            keys, executor, self.life, retrying, ReliableStore(producer, wake), notes, self.settled, wake=wake
         )
-        self.hand_over = HandOver(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
+        self.router = TaskRouter(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_full = self._is_fast_path_busy = False
 
@@ -77,14 +77,14 @@ class TasksInFlight:
 
     @property
     def counters(self) -> dict[str, int]:
-        counters = Counter(self.hand_over.counters)
+        counters = Counter(self.router.counters)
         counters.update(self._unclaimed.counters)
         counters.update(self._claimed.counters)
         counters["overtaken"] += self._unclaimed.overtaken
         return {
             **counters,
             "stray_words": self.life.stray_count,
-            "mark_retries": self._unclaimed.repeats + self._claimed.repeats,
+            "mark_retries": self._unclaimed.ledger_retries + self._claimed.ledger_retries,
             "store_retries": self._unclaimed.store.retries + self._claimed.store.retries,
         }
 
@@ -93,15 +93,15 @@ class TasksInFlight:
         return dict(self._claimed.failures.retried)
 
     def died(self) -> Counter[str]:
-        return Counter(dict(self._claimed.failures.dead)) + Counter(dict(self._unclaimed.buried))
+        return Counter(dict(self._claimed.failures.dead)) + Counter(dict(self._unclaimed.dead_lettered))
 
-    def runs(self, key: int) -> bool:
+    def is_task_running(self, key: int) -> bool:
         return self._fast_path.is_running(key) or self.life.state(key) is State.RUNNING
 
     def envelope(self, key: int) -> Envelope | None:
-        plain, claimed = self._fast_path.record(key), self.life.record(key)
-        if plain is not None:
-            return plain[2]
+        unclaimed, claimed = self._fast_path.record(key), self.life.record(key)
+        if unclaimed is not None:
+            return unclaimed[2]
         return None if claimed is None else decode_envelope(claimed.value)
 
     def place(self, key: int) -> RecordPlace | None:
@@ -117,24 +117,24 @@ class TasksInFlight:
 
     def follow_cancellations(self, now: float) -> None:
         """Call this first in each turn, so that no task starts after the node has acknowledged its cancellation."""
-        if self._cancels.has_news():
-            self._claimed.hear(claims.CancelsChanged(keys=self._cancels.unwanted()), now)
+        if self._cancels.refresh():
+            self._claimed.handle(claims.CancelsChanged(keys=self._cancels.unwanted()), now)
 
     def deliver(self, events: Iterable[Event | claims.RecordsArrived], now: float) -> None:
         for event in events:
             if isinstance(event, claims.RecordsArrived):
                 self._report_fast_path(now)
-                self.hand_over.arrived(event, now)
+                self.router.arrived(event, now)
             else:
-                self._unclaimed.hear(event)
+                self._unclaimed.handle(event)
 
     def revoke(self, origin: Origin, now: float) -> None:
         running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(origin)))
-        self.hand_over.adopt(running, now, is_revoked=True)
-        self._claimed.hear(claims.Revoked(origin=origin), now)
+        self.router.adopt(running, now, is_revoked=True)
+        self._claimed.handle(claims.Revoked(origin=origin), now)
 
     def stopping(self, now: float) -> None:
-        self._claimed.hear(claims.Stopping(), now)
+        self._claimed.handle(claims.Stopping(), now)
 
     def turn(self, now: float, *, is_awaited: bool) -> None:
         """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
@@ -158,20 +158,20 @@ class TasksInFlight:
         return capacity
 
     def waiting(self) -> Counter[tuple[str, str]]:
-        """Return how many delivered tasks wait for room in the executor, by handler and kind."""
+        """Return how many delivered tasks wait for capacity in the executor, by handler and kind."""
         return Counter((task.handler, task.kind) for task in self._pending)
 
     def _report_fast_path(self, now: float) -> None:
         if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
             self._is_fast_path_busy = is_busy
-            self._claimed.hear(claims.FastPathBusy(is_busy=is_busy), now)
+            self._claimed.handle(claims.FastPathBusy(is_busy=is_busy), now)
 
     def _offer(self, now: float) -> None:
-        runs, unwanted = self._cancels.sort(self._pending + self._unclaimed.runs + self._claimed.runs)
+        runs, cancelled = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
         has_claimed = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
         if has_claimed and self.is_running:
-            runs = self._with_room(runs, unwanted)
+            runs = self._with_capacity(runs, cancelled)
         while runs and self.is_running:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
@@ -184,11 +184,11 @@ class TasksInFlight:
             except ExecutorStopped:
                 if self.is_running:
                     raise
-        if runs or unwanted:
-            self.hand_over.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + unwanted], now)
+        if runs or cancelled:
+            self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + cancelled], now)
 
-    def _with_room(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
-        """Return the tasks to offer now, and keep back later attempts that have no room.
+    def _with_capacity(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+        """Return the tasks to offer now, and keep back later attempts that have no free slot.
 
         Their slots may have been given away while they waited to be checked. In the executor's queue they would be
         returned, and then checked again and again. Here they get the next free slot.

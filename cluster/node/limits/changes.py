@@ -39,8 +39,8 @@ _log = logging.getLogger(__name__)
 
 
 @contextmanager
-def ledger_errors(shows_it: str) -> Iterator[None]:
-    """Translate the errors of a ledger change. `shows_it` is the CLI command that shows whether it was applied."""
+def ledger_errors(check_command: str) -> Iterator[None]:
+    """Translate the errors of a ledger change. `check_command` is the CLI command that shows if it was applied."""
     try:
         yield
     except NoQuorum as error:
@@ -48,14 +48,16 @@ def ledger_errors(shows_it: str) -> Iterator[None]:
     except (RefusedByLedger, CommandRefused) as error:
         raise Refused(str(error)) from error
     except (ConsensusError, TimeoutError) as error:
-        raise Unavailable(f"the change may or may not have been applied; check with `{shows_it}`: {error}") from error
+        raise Unavailable(
+            f"the change may or may not have been applied; check with `{check_command}`: {error}"
+        ) from error
 
 
 class OperatorChanges:
-    """Thread-safe. All raise `Refused` or `Unavailable`, and are safe to repeat."""
+    """Applies operators' changes. Thread-safe. All methods raise `Refused` or `Unavailable`, and are safe to repeat."""
 
-    def __init__(self, keys: KeyService, limiting: LimitsInForce, version: VersionTable) -> None:
-        self._keys, self._limiting, self._version = keys, limiting, version
+    def __init__(self, keys: KeyService, limits: LimitsInForce, version: VersionTable) -> None:
+        self._keys, self._limits, self._version = keys, limits, version
 
     def await_majority(self, timeout_s: float) -> None:
         try:
@@ -80,13 +82,13 @@ class OperatorChanges:
             self._check_drain(change.subject.name)
         fields = command(change) if self._version.is_switched else self._command_before_switch(change, timeout_s)
         number, at_ms = self._keys.command(fields, timeout_s=timeout_s)
-        self._limiting.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
+        self._limits.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         while change.verb is Verb.PURGE and time.time() * 1000 < at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)  # the caller's next submit must not fall into the purged millisecond
 
     def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
         """Return a command that a 0.2 node applies too, or wait briefly for the switch if there is no such command."""
-        check(change, is_in_force=self._limiting.table.state.in_force(change) is not None)
+        check(change, is_in_force=self._limits.table.state.in_force(change) is not None)
         if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
             self._keys.share([], timeout_s=timeout_s)  # refused while a member runs 0.1, which would ignore the limit
         try:
@@ -102,7 +104,7 @@ class OperatorChanges:
     def _check_drain(self, node: str) -> None:
         keys = self._keys
         linked = keys.linked() | {keys.statistics().node}
-        drained = drained_nodes(self._limiting.state())
+        drained = drained_nodes(self._limits.state())
         if why := refuse_drain(node, known=keys.nodes(), linked=linked, drained=drained):
             raise Refused(why)
 
@@ -119,7 +121,7 @@ class OperatorChanges:
         _log.info("unique_value_freed who=%s task=%d", who or "unknown", answer.key)
         return answer.key
 
-    def group(self, change: Callable[..., tuple[str, ...]], node: str, timeout_s: float) -> list[str]:
+    def change_members(self, change: Callable[..., tuple[str, ...]], node: str, timeout_s: float) -> list[str]:
         """Apply a membership change, and return the resulting voters."""
         with ledger_errors("quorate member list"):
             try:

@@ -28,18 +28,18 @@ class LimitsInForce:
     """
 
     def __init__(self, max_backlog_s: float) -> None:
-        self.table = LimitsTable(on_change=self._follow)
+        self.table = LimitsTable(on_change=self._replace_rules)
         self._rules = OperatorRules()
         self.on_change: Callable[[], None] = lambda: None
         self.applied = LimitsState()
         self.has_changed = threading.Event()
         self._max_backlog_s = max_backlog_s
-        self._applied = threading.Condition()
-        self._tuning = threading.Lock()
-        self._tuned = self.applied  # ahead of `applied` while `apply` runs
+        self._applied_changed = threading.Condition()
+        self._executor_lock = threading.Lock()
+        self._executor_state = self.applied  # ahead of `applied` while `apply` runs
         self._shares: Mapping[str, int] = {}  # of cluster-wide limits, by subject
 
-    def _follow(self) -> None:
+    def _replace_rules(self) -> None:
         self._rules = OperatorRules.of(self.table.state)
         self.has_changed.set()
         self.on_change()
@@ -52,24 +52,24 @@ class LimitsInForce:
         return self.applied
 
     def max_backlog_s(self) -> float:
-        told = self.applied.value(Kind.MAX_BACKLOG_S)
-        return self._max_backlog_s if told is None else float(told)
+        override = self.applied.value(Kind.MAX_BACKLOG_S)
+        return self._max_backlog_s if override is None else float(override)
 
     def apply(self, executor: Executor) -> None:
         """Give the executor the newest limits. Only one thread may call this."""
         state, before = self.table.state, self.applied
         if state.number == before.number:
             return
-        self._tuned = state
-        self._tune(executor)
+        self._executor_state = state
+        self._update_executor(executor)
         handlers = set(state.paused_handlers() - before.paused_handlers())
         handlers |= dict(state.purged_handlers().items() - before.purged_handlers().items()).keys()
         lanes = dict(state.purged_lanes().items() - before.purged_lanes().items()).keys()
         if handlers or lanes:
             executor.return_queued(handlers=handlers, lanes={Lane(lane) for lane in lanes})
-        with self._applied:
+        with self._applied_changed:
             self.applied = state
-            self._applied.notify_all()
+            self._applied_changed.notify_all()
         for change in [one for one in state.history if one.number > before.number][-LOGGED_MAX:]:
             _log.info(
                 "limit_changed number=%d who=%s at_ms=%d what=%s subject=%s value=%s",
@@ -83,14 +83,14 @@ class LimitsInForce:
     def share(self, executor: Executor, shares: Mapping[str, int]) -> None:
         """Set this node's shares of the cluster-wide limits. Any thread may call this."""
         self._shares = shares
-        self._tune(executor)
+        self._update_executor(executor)
 
-    def _tune(self, executor: Executor) -> None:
-        with self._tuning:
-            state = self._tuned
+    def _update_executor(self, executor: Executor) -> None:
+        with self._executor_lock:
+            state = self._executor_state
             executor.tune(within(state.for_executor(), totals_of(state), self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:
         """Wait until the change with this number applies on this node, or until the timeout."""
-        with self._applied:
-            self._applied.wait_for(lambda: self.applied.number >= number, timeout_s)
+        with self._applied_changed:
+            self._applied_changed.wait_for(lambda: self.applied.number >= number, timeout_s)

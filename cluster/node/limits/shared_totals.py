@@ -19,11 +19,13 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
-LOOK_S = 0.05  # while there are cluster-wide limits
+POLL_S = 0.05  # while there are cluster-wide limits
 TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
 
 
 class SharedTotals:
+    """The `totals` thread, which runs only while the cluster has such limits."""
+
     def __init__(
         self,
         limits: LimitsInForce,
@@ -33,19 +35,19 @@ class SharedTotals:
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._limits, self._executor, self._held = limits, executor, HeldShares(keys)
+        self._limits, self._executor, self._shares = limits, executor, HeldShares(keys)
         self._flow = flow
         self._in_force: Mapping[str, int] = {}
         self._thread = OnDemandThread("totals", self._run, failed)
         self.stop = self._thread.stop
 
-    def look(self) -> None:
+    def start_if_needed(self) -> None:
         """Start the thread if the cluster has shared limits. Call this when the limits have changed."""
         if totals_of(self._limits.state()):
             self._thread.start()
 
     def _run(self) -> None:
-        while not self._thread.stopping.wait(LOOK_S):
+        while not self._thread.stopping.wait(POLL_S):
             totals = {
                 subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)
                 for subject, value in totals_of(self._limits.state()).items()
@@ -53,31 +55,33 @@ class SharedTotals:
             if not (totals or self._in_force):
                 return
             try:
-                self._look(totals)
+                self._rebalance(totals)
             except ExecutorError:  # the executor is stopping
                 return
 
-    def _look(self, totals: Mapping[str, int]) -> None:
-        held = self._held
-        if not held.is_leased():
-            self._tell(dict.fromkeys(totals, 0))
+    def _rebalance(self, totals: Mapping[str, int]) -> None:
+        own_shares = self._shares
+        if not own_shares.is_leased():
+            self._apply(dict.fromkeys(totals, 0))
             return
-        if not held.is_known():
+        if not own_shares.is_known():
             return
         turn = int(time.time() / TURN_S)
         use = self._executor.use({_handler(subject) for subject in totals})
-        asked: dict[str, ShareRequest] = {}
+        requests: dict[str, ShareRequest] = {}
         for subject, total in totals.items():
             queued, running = use[_handler(subject)]
             queued += sum(count for (handler, _), count in self._flow.waiting.items() if handler == _handler(subject))
             used = LocalUsage(queued, running, self._in_force.get(subject, 0))
             if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
                 used = LocalUsage(total if queued else 0)
-            asked[subject] = plan_share(total, held.session, held.mine(subject), held.others(subject), used, turn)
-        self._tell({subject: one.limit for subject, one in asked.items()})
-        held.ask(totals, asked)
+            requests[subject] = plan_share(
+                total, own_shares.session, own_shares.mine(subject), own_shares.others(subject), used, turn
+            )
+        self._apply({subject: one.limit for subject, one in requests.items()})
+        own_shares.ask(totals, requests)
 
-    def _tell(self, shares: Mapping[str, int]) -> None:
+    def _apply(self, shares: Mapping[str, int]) -> None:
         if shares != self._in_force:
             self._limits.share(self._executor, shares)
             self._in_force = shares

@@ -16,13 +16,15 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
 LOOK_S = 0.05  # while this node holds or wants a share
-REST_S = 0.5
+IDLE_POLL_S = 0.5
 TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
 
 
 class TenantLeases:
+    """The `tenants` thread."""
+
     def __init__(self, flow: FlowThread, keys: KeyService, *, failed: Callable[[BaseException], None]) -> None:
-        self._flow, self._held = flow, HeldShares(keys)
+        self._flow, self._shares = flow, HeldShares(keys)
         self._thread = WatchedThread("tenants", self._run, failed)
         self.start = self._thread.start
 
@@ -32,29 +34,29 @@ class TenantLeases:
         self._thread.stop()
 
     def _run(self) -> None:
-        rest_s = REST_S
+        pause_s = IDLE_POLL_S
         while not self._thread.stopping.is_set():
-            self._flow.tenant_news.wait(rest_s)
+            self._flow.tenant_news.wait(pause_s)
             self._flow.tenant_news.clear()
-            while self._look() and not self._thread.stopping.is_set():
+            while self._update_shares() and not self._thread.stopping.is_set():
                 pass
-            rest_s = LOOK_S if self._held.names() else REST_S
+            pause_s = LOOK_S if self._shares.names() else IDLE_POLL_S
 
-    def _look(self) -> bool:
+    def _update_shares(self) -> bool:
         """Update the shares once. Return True if the ledger answered a request, so there may be more to allot."""
-        if not self._held.is_leased():
+        if not self._shares.is_leased():
             self._flow.allot_tenants(TenantLimits.stop)
             return False
-        held, turn = self._held, int(time.time() / TURN_S)
-        if not held.is_known():
+        shares, turn = self._shares, int(time.time() / TURN_S)
+        if not shares.is_known():
             return False
-        state = held.session, held.mine, held.names(), held.others, turn, time.monotonic()
-        return self._ask(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
+        state = shares.session, shares.mine, shares.names(), shares.others, turn, time.monotonic()
+        return self._request(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
-    def _ask(self, allotted: TenantShares) -> bool:
-        held = self._held
-        if not held.ask(allotted.totals, allotted.next_request(held.mine, held.others)):
+    def _request(self, allotted: TenantShares) -> bool:
+        shares = self._shares
+        if not shares.ask(allotted.totals, allotted.next_request(shares.mine, shares.others)):
             return False
-        if held.is_unsettled:  # a full ledger refuses every request until a name is given back
+        if shares.is_unsettled:  # a full ledger refuses every request until a name is given back
             self._thread.stopping.wait(LOOK_S)
-        return held.is_known()
+        return shares.is_known()

@@ -42,10 +42,10 @@ class Drain:
     def state(self) -> DrainState:
         if not self._is_drained:
             return DrainState.NONE
-        is_over = self._keeper.has_drained and not self._flow.in_hand(1)
-        return DrainState.DONE if is_over else DrainState.UNDER_WAY
+        is_done = self._keeper.has_drained and not self._flow.keys_in_flight(1)
+        return DrainState.DONE if is_done else DrainState.UNDER_WAY
 
-    def look(self) -> None:
+    def apply(self) -> None:
         """Apply the setting. Call this about once per second, and after an operator's change."""
         drained = drained_nodes(self._limits())
         is_drained = self._node in drained

@@ -26,15 +26,15 @@ class LastWill:
     def renew(self) -> None:
         session, _ = self._keys.lease()
         peers = [decode_news(status).api for _, status in self._keys.peer_status().values()]
-        will = command(self._node, session, sorted(api for api in peers if api), self._files) if session else ()
-        if will != self._sent:
-            self._sent = will
-            self._executor.last_will(will)
+        argv = command(self._node, session, sorted(api for api in peers if api), self._files) if session else ()
+        if argv != self._sent:
+            self._sent = argv
+            self._executor.last_will(argv)
 
 
 def command(node: str, session: int, addresses: Sequence[str], files: TlsFiles | None) -> tuple[str, ...]:
     """Return the command line that reports this node's death, or an empty tuple if there is no node to notify."""
     if not addresses:
         return ()
-    told = (sys.executable, "-m", "quorate.cluster.client.last_will", node, str(session), ",".join(addresses))
-    return told if files is None else (*told, str(files.ca), str(files.certificate))
+    argv = (sys.executable, "-m", "quorate.cluster.client.last_will", node, str(session), ",".join(addresses))
+    return argv if files is None else (*argv, str(files.ca), str(files.certificate))

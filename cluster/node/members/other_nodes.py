@@ -6,8 +6,8 @@ from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY, Ha
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
 
-NEWS_OLD_S = 10.0  # a node that is silent for longer is ignored
-NEWS_CURRENT_S = 4.0  # after a longer silence, its partitions may have a new owner
+STATUS_EXPIRES_S = 10.0  # a node that is silent for longer is ignored
+STATUS_CURRENT_S = 4.0  # after a longer silence, its partitions may have a new owner
 
 
 class OtherNodes:
@@ -18,19 +18,20 @@ class OtherNodes:
         self._directory = EMPTY_DIRECTORY  # replaced as a whole
 
     def news(self) -> list[NodeNews]:
-        told = self._keys.peer_status().values()
-        return [decode_news(status) for age_s, status in told if age_s < NEWS_OLD_S]
+        """Return the status that each node has recently broadcast."""
+        statuses = self._keys.peer_status().values()
+        return [decode_news(status) for age_s, status in statuses if age_s < STATUS_EXPIRES_S]
 
     def directory(self) -> HandlerDirectory:
         return self._directory
 
     def refresh(self) -> list[NodeNews]:
-        """Update the directory, and return the current news of connected nodes, newest first.
+        """Update the directory, and return the current statuses of connected nodes, newest first.
 
         A disconnected node may be back soon, so its handlers stay in the directory for a while.
         """
         away = set(self._keys.away())
-        told = sorted((age_s, peer, status) for peer, (age_s, status) in self._keys.peer_status().items())
-        recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in told if age_s < NEWS_OLD_S]
+        statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._keys.peer_status().items())
+        recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._directory = HandlerDirectory.of([news for _, _, news in recent])
-        return [news for age_s, peer, news in recent if age_s < NEWS_CURRENT_S and peer not in away]
+        return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

@@ -1,6 +1,6 @@
 """The thread with which the leader takes partitions away from dead and unreachable nodes (shell around `absences.py`).
 
-It is separate from the keeper's thread because probing a port can block.
+It is separate from the thread of `partition_keeper.py` because probing a port can block.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.cluster.node.members.reachability import is_refused, responsive_pee
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 
-LOOK_EVERY_S = 0.1
+POLL_S = 0.1
 EVICT_S = 1.0
 
 _log = logging.getLogger(__name__)
@@ -31,11 +31,11 @@ class OwnerWatch(WatchedThread):
         self._node, self._keys, self._table, self._absences = node, keys, table, Absences()
 
     def _watch(self) -> None:
-        while not self.stopping.wait(LOOK_EVERY_S):
+        while not self.stopping.wait(POLL_S):
             if sessions := self._table.state.sessions:
-                self._look(sessions)
+                self._evict_absent(sessions)
 
-    def _look(self, sessions: set[int]) -> None:
+    def _evict_absent(self, sessions: set[int]) -> None:
         keys = self._keys
         nodes = {each.number: each.node for each in keys.sessions() if each.open and each.number in sessions}
         members, linked = set(keys.members()), keys.linked() | {self._node}
@@ -50,6 +50,6 @@ class OwnerWatch(WatchedThread):
         try:
             keys.command(evict_command(evicted), timeout_s=EVICT_S)
         except (ConsensusError, TimeoutError):
-            return  # the next look tries again
+            return  # the next poll tries again
         for session in sorted(evicted):
             _log.info("partition_owner_evicted session=%d node=%s", session, nodes.get(session, "(session closed)"))

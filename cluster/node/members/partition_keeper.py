@@ -1,5 +1,8 @@
 """Keeps this node's partition readers in line with the partitions table (shell around `node_grants.py`).
 
+A voter volunteers in that table, and is granted partition *numbers*: number N stands for partition N of the task topic
+and of every delay tier. The readers are the Kafka consumers of those topics.
+
 The thread wakes on every change of the table and never blocks, so a handover takes two Raft commands plus the readers'
 own work. A grant is applied only after the local replica has applied the command that made it. The replica then also
 contains every mark and claim that the previous owner made before its release, so readers need no barrier.
@@ -29,7 +32,7 @@ IDLE_S = 0.1
 HANDING_OVER_S = 0.005  # between two checks of the readers during a handover
 COMMAND_S = 1.0
 CUT_OFF_S = 2.0
-LEAVE_ALONE_S = 1.0  # how long the readers get for their last commit when no quorum can accept the release
+LEAVE_WITHOUT_QUORUM_S = 1.0  # how long the readers get for their last commit when no quorum can accept the release
 
 _log = logging.getLogger(__name__)
 
@@ -70,7 +73,7 @@ class PartitionKeeper:
     ) -> None:
         self._node, self._keys, self._table, self._version = node, keys, table, version
         self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
-        self._holdings = NodeGrants()
+        self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
         self._settled_session = NOBODY
@@ -101,8 +104,8 @@ class PartitionKeeper:
         started = time.monotonic()
         while self._thread.is_alive() and (self._assigned or self._keys.session in self._table.state.sessions):
             waited_s = time.monotonic() - started
-            is_alone = self.is_cut_off or not self._has_quorum(self._keys.linked())
-            if waited_s >= timeout_s or (is_alone and (not self._assigned or waited_s >= LEAVE_ALONE_S)):
+            lacks_quorum = self.is_cut_off or not self._has_quorum(self._keys.linked())
+            if waited_s >= timeout_s or (lacks_quorum and (not self._assigned or waited_s >= LEAVE_WITHOUT_QUORUM_S)):
                 return False
             time.sleep(HANDING_OVER_S)
         return not self._assigned
@@ -161,7 +164,7 @@ class PartitionKeeper:
         leader, peers = self._keys.leader(), responsive_peers(self._keys)
         if sees_leader := self._has_quorum(peers) if leader == self._node else leader in peers:
             self._leader_seen_at = now
-        may_propose = sees_leader and self._is_proposal_over(now)  # before the table is read, which it may change
+        may_propose = sees_leader and self._may_propose(now)  # before the table is read, which it may change
         node = NodeCondition(
             session=self._session(),
             may_own=self._may_own(),
@@ -176,17 +179,17 @@ class PartitionKeeper:
             if grant.is_leaving and all(reader.has_released(number, grant.epoch) for reader in self._readers)
         }
         state = self._table.state
-        command = self._holdings.step(state, node, released, now)
-        self._assign(self._holdings.grants, released)
+        command = self._node_grants.step(state, node, released, now)
+        self._assign(self._node_grants.grants, released)
         if command is None:
-            is_awaited = any(each.target == node.session != each.session for each in state.numbers)
-            if node.session in state.volunteers and not is_awaited:
+            expects_more = any(each.target == node.session != each.session for each in state.numbers)
+            if node.session in state.volunteers and not expects_more:
                 self._settled_session = node.session
         elif may_propose:
             self._proposal = self._keys.command_future(command, timeout_s=COMMAND_S)
             self._proposal.add_done_callback(lambda _: self._wake.set())
 
-    def _is_proposal_over(self, now: float) -> bool:
+    def _may_propose(self, now: float) -> bool:
         """Return whether the next command may be proposed: one at a time, and with a pause after a failure."""
         if self._proposal is not None and self._proposal.done():
             if (error := self._proposal.exception()) is not None:
@@ -205,5 +208,5 @@ class PartitionKeeper:
         if old != new:
             gained, ended = ({number for number, _ in each} for each in (new - old, old - new))
             changes = (grants, gained, ended & released, ended - released)
-            shown = (",".join(map(str, sorted(numbers))) or "-" for numbers in changes)
-            _log.info("partitions_changed owned=%s gained=%s handed_over=%s lost=%s", *shown)
+            formatted = (",".join(map(str, sorted(numbers))) or "-" for numbers in changes)
+            _log.info("partitions_changed owned=%s gained=%s handed_over=%s lost=%s", *formatted)

@@ -7,7 +7,7 @@ import socket
 from quorate.consensus import KeyService
 
 SILENT_S = 1.5  # peers send their status once per second
-DIAL_S = 0.3
+CONNECT_TIMEOUT_S = 0.3
 
 
 def responsive_peers(keys: KeyService) -> set[str]:
@@ -19,7 +19,7 @@ def is_refused(address: str) -> bool:
     """Return whether the host reports that no process listens at this address. A timeout proves nothing."""
     host, _, port = address.rpartition(":")
     try:
-        socket.create_connection((host.strip("[]"), int(port)), DIAL_S).close()
+        socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
     except ConnectionRefusedError:
         return True
     except OSError:

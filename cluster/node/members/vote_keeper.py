@@ -14,7 +14,7 @@ _log = logging.getLogger(__name__)
 
 
 class VoteKeeper:
-    """`after_s` is how long a voter may be absent before it is replaced, or 0 to never replace one."""
+    """Replaces a voter that has been absent for `after_s` seconds. 0 disables this."""
 
     def __init__(self, keys: KeyService, after_s: float) -> None:
         self._keys, self._after_s, self._votes = keys, after_s, Votes(after_s)

@@ -19,14 +19,14 @@ from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Outcome
 
-LOOK_MAX_S = 3.0  # how long one call waits for a silent node; the caller can retry
+ACK_TIMEOUT_S = 3.0  # how long one call waits for a silent node; the caller can retry
 PAUSE_S, PAUSE_MAX_S = 0.001, 0.02
 
 _log = logging.getLogger(__name__)
 
 
 class Cancels:
-    """Thread-safe. `name` is this node's name."""
+    """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
     def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
         self._name, self._keys, self._table, self._history = name, keys, table, history
@@ -34,23 +34,29 @@ class Cancels:
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, and return the result for each. Raises `Unavailable`."""
         deadline = time.monotonic() + timeout_s
-        at_first = self._known(keys)
-        number = self._ask(unwanted(keys, is_forced=is_forced), timeout_s)
+        initial = self._ledger_facts(keys)
+        number = self._propose(unwanted(keys, is_forced=is_forced), timeout_s)
         _log.info("cancelled tasks=%d first=%d is_forced=%s", len(keys), keys[0], is_forced)
         silent_sessions = []
-        if any(one.outcome in (None, Outcome.CANCELLED) for one in at_first):
-            silent_sessions = self._await_others(number, min(LOOK_MAX_S, timeout_s * 0.7))
-        whose, begun = SessionNames(self._keys, self._name), self._table.state.started
-        looked_at = self._known(keys)
+        if any(one.outcome in (None, Outcome.CANCELLED) for one in initial):
+            silent_sessions = self._await_acks(number, min(ACK_TIMEOUT_S, timeout_s * 0.7))
+        session_names, started = SessionNames(self._keys, self._name), self._table.state.started
+        after_acks = self._ledger_facts(keys)
         if not silent_sessions:
-            self._mark([one.key for one in looked_at if may_be_marked(one, begun, whose)], deadline)
-        silent_nodes = {whose(session)[0] for session in silent_sessions}
+            self._mark([one.key for one in after_acks if may_be_marked(one, started, session_names)], deadline)
+        silent_nodes = {session_names(session)[0] for session in silent_sessions}
         return [
-            decide_answer(one, begun, whose, silent_nodes=silent_nodes, attempt=max(before.attempt, then.attempt))
-            for before, then, one in zip(at_first, looked_at, self._known(keys), strict=True)
+            decide_answer(
+                one,
+                started,
+                session_names,
+                silent_nodes=silent_nodes,
+                attempt=max(before.attempt, acknowledged.attempt),
+            )
+            for before, acknowledged, one in zip(initial, after_acks, self._ledger_facts(keys), strict=True)
         ]
 
-    def _ask(self, command: Sequence[Any], timeout_s: float) -> int:
+    def _propose(self, command: Sequence[Any], timeout_s: float) -> int:
         try:
             number: int = self._keys.command(command, timeout_s=timeout_s)
         except NoQuorum as error:
@@ -59,14 +65,14 @@ class Cancels:
             raise Unavailable(f"the tasks may or may not have been cancelled, so cancel them again: {error}") from error
         return number
 
-    def _await_others(self, number: int, timeout_s: float) -> list[int]:
+    def _await_acks(self, number: int, timeout_s: float) -> list[int]:
         """Wait until all open sessions have acknowledged cancellation `number`, and return those that have not."""
         deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
         while True:
             open_sessions = [one.number for one in self._keys.sessions() if one.open]
-            left = silent(self._table.state, number, open_sessions)
-            if not left or time.monotonic() >= deadline:
-                return left
+            unacknowledged = silent(self._table.state, number, open_sessions)
+            if not unacknowledged or time.monotonic() >= deadline:
+                return unacknowledged
             time.sleep(pause_s)
             pause_s = min(pause_s * 1.5, PAUSE_MAX_S)
 
@@ -82,7 +88,7 @@ class Cancels:
             ) from error
         self._history.cancelled(keys)
 
-    def _known(self, keys: Sequence[int]) -> list[LedgerFacts]:
+    def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
         claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed
         high_water = self._keys.high_water()
         return [

@@ -1,8 +1,9 @@
 """Lists the dead-letter queue page by page, and retries or discards its tasks in bulk (shell).
 
 A retry is a new task with its own key and with `retry_of` in its envelope. The new key is bound to the dead key in the
-ledger before the task is stored, and the dead task is settled last. An interrupted command that is run again on any
-node therefore finds the same new key, so no task is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
+ledger before the task is stored, and the dead task is *settled* last: a record in the dead-letter topic says that it
+was retried or discarded. An interrupted command that is run again on any node therefore finds the same new key, so no
+task is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
 """
 
 from __future__ import annotations
@@ -31,16 +32,16 @@ from quorate.consensus import ConsensusError, KeyService
 
 _log = logging.getLogger(__name__)
 
-SLICE_S = 3.0  # the longest that one call scans
+SCAN_S = 3.0  # the longest that one call scans
 PAGE_TASKS_MAX = 500
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
-ASK_S = 2.0
+CATCH_UP_S = 2.0
 COUNTED_KEYS_MAX = 1000  # up to this many are verified in the ledger; above it, a slight overcount does not matter
 RETRY_BOUND_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Slice:
+class _ScanResult:
     found: list[FoundDead]
     cursor: str
     looked: int
@@ -48,7 +49,7 @@ class _Slice:
 
 
 class DeadTasks:
-    """Thread-safe. `producer` must use `acks=all`."""
+    """The dead-letter calls of the API. Thread-safe. `producer` must use `acks=all`."""
 
     def __init__(
         self,
@@ -64,13 +65,15 @@ class DeadTasks:
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
-    def page(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
-        found = self._look(chosen, cursor, limit, timeout_s)
-        views = [one.view if with_arguments else replace(one.view, arguments=None) for one in found.found]
-        return DeadPage(tasks=tuple(views), cursor=found.cursor, looked=found.looked, total=found.total)
+    def page(
+        self, dead_filter: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float
+    ) -> DeadPage:
+        scan = self._scan(dead_filter, cursor, limit, timeout_s)
+        views = [one.view if with_arguments else replace(one.view, arguments=None) for one in scan.found]
+        return DeadPage(tasks=tuple(views), cursor=scan.cursor, looked=scan.looked, total=scan.total)
 
     def settle(
-        self, verb: str, chosen: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
+        self, verb: str, dead_filter: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
     ) -> SettledPage:
         """Retry or discard one page of dead tasks. Raises `Refused`, `Unavailable`.
 
@@ -80,22 +83,22 @@ class DeadTasks:
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
-        place, _, began = cursor.partition("@")
-        began_ms = int(began) if began.isdecimal() else int(time.time() * 1000)
-        found = self._look(chosen, place, limit, timeout_s, submitted_before_ms=began_ms)
-        done = [
+        position, _, started = cursor.partition("@")
+        started_ms = int(started) if started.isdecimal() else int(time.time() * 1000)
+        scan = self._scan(dead_filter, position, limit, timeout_s, submitted_before_ms=started_ms)
+        views = [
             SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
-            for one in found.found
+            for one in scan.found
             if one.view.settled
         ]
-        open_ones = [one for one in found.found if not one.view.settled]
+        unsettled = [one for one in scan.found if not one.view.settled]
         if Verb(verb) is Verb.RETRY:
-            done += self._retry(open_ones, who, deadline)
+            views += self._retry(unsettled, who, deadline)
         else:
-            settled = [(one, 0) for one in open_ones]
-            done += self._settle(Verb.DISCARD, settled, who, deadline)
-        cursor = found.cursor and f"{found.cursor}@{began_ms}"
-        return SettledPage(tasks=tuple(done), cursor=cursor, looked=found.looked, total=found.total)
+            settled = [(one, 0) for one in unsettled]
+            views += self._store_settlements(Verb.DISCARD, settled, who, deadline)
+        cursor = scan.cursor and f"{scan.cursor}@{started_ms}"
+        return SettledPage(tasks=tuple(views), cursor=cursor, looked=scan.looked, total=scan.total)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -110,42 +113,45 @@ class DeadTasks:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
         return self._keys.outcome(key) in FINAL_FAILURES
 
-    def _look(
-        self, chosen: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
-    ) -> _Slice:
-        if chosen.outcome not in ("", *FINAL_FAILURES):
-            raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+    def _scan(
+        self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
+    ) -> _ScanResult:
+        if dead_filter.outcome not in ("", *FINAL_FAILURES):
+            raise Refused(f"unknown outcome {dead_filter.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         if cursor and parse_place(cursor) is None:
             raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
-        named = [place for text in chosen.places if (place := parse_place(text)) is not None]
-        if len(named) < len(chosen.places):
+        positions = [place for text in dead_filter.places if (place := parse_place(text)) is not None]
+        if len(positions) < len(dead_filter.places):
             raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
-        if not self._results.has_read_all_dead(min(timeout_s, ASK_S)):
+        if not self._results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
             raise Unavailable(
                 "this node has not finished reading the dead-letter queue: try again, or use another node"
             )
-        self._await_marks(min(timeout_s, ASK_S))
-        until = time.monotonic() + min(SLICE_S, timeout_s / 2)
+        self._await_marks(min(timeout_s, CATCH_UP_S))
+        until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = DeadSearch(
-            chosen=chosen,
+            chosen=dead_filter,
             limit=max(1, min(limit, PAGE_TASKS_MAX)),
             outcome_of=lambda key: self._keys.outcome(key) or "",
             is_settled=self._results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
-        where = starts(self._results.dead_places(chosen.keys), named) if search.is_by_name else None
+        start_offsets = starts(self._results.dead_places(dead_filter.keys), positions) if search.is_by_name else None
         size_bytes, counted = 0, 0
-        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SLICE_S, timeout_s))) as topic:
-            goes_on = ""
-            for record in topic.records(cursor, where):
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+            next_cursor = ""
+            for record in topic.records(cursor, start_offsets):
                 search.scan(record)
                 if len(search.found) > counted:
                     counted, size_bytes = len(search.found), size_bytes + len(record.value)
                 if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
-                    goes_on = f"{record.partition}:{record.offset + 1}"
+                    next_cursor = f"{record.partition}:{record.offset + 1}"
                     break
-            return _Slice(
-                found=list(search.found.values()), cursor=goes_on, looked=topic.count_before(goes_on), total=topic.total
+            return _ScanResult(
+                found=list(search.found.values()),
+                cursor=next_cursor,
+                looked=topic.count_before(next_cursor),
+                total=topic.total,
             )
 
     def _await_marks(self, timeout_s: float) -> None:
@@ -157,15 +163,15 @@ class DeadTasks:
 
     def _retry(self, found: Sequence[FoundDead], who: str, deadline: float) -> list[SettledView]:
         views: list[SettledView] = []
-        wanted: list[tuple[FoundDead, str, bytes]] = []
+        retries: list[tuple[FoundDead, str, bytes]] = []
         for one in found:
-            topic_and_record = self._retriable(one)
+            topic_and_record = self._prepare_retry(one)
             if isinstance(topic_and_record, str):
                 views.append(SettledView(key=one.view.key, place=one.view.place, error=topic_and_record))
             else:
-                wanted.append((one, *topic_and_record))
+                retries.append((one, *topic_and_record))
         until_ms = int((time.time() + RETRY_BOUND_S) * 1000)
-        fresh = self._submits.draw(len(wanted), max(0.1, deadline - time.monotonic()))
+        new_keys = self._submits.draw(len(retries), max(0.1, deadline - time.monotonic()))
         stored = store_bound(
             self._keys,
             self._producer,
@@ -178,21 +184,21 @@ class DeadTasks:
                     record,
                     one.envelope.order if one.envelope else 0,
                 )
-                for key, (one, topic, record) in zip(fresh, wanted, strict=True)
+                for key, (one, topic, record) in zip(new_keys, retries, strict=True)
             ],
             timeout_s=max(0.1, deadline - time.monotonic()),
         )
         settled = []
-        for (one, _, _), result in zip(wanted, stored, strict=True):
+        for (one, _, _), result in zip(retries, stored, strict=True):
             if result.error is None:
                 settled.append((one, result.key))
             else:
                 views.append(
                     SettledView(key=one.view.key, place=one.view.place, new_key=result.key, error=result.error)
                 )
-        return views + self._settle(Verb.RETRY, settled, who, deadline)
+        return views + self._store_settlements(Verb.RETRY, settled, who, deadline)
 
-    def _retriable(self, one: FoundDead) -> tuple[str, bytes] | str:
+    def _prepare_retry(self, one: FoundDead) -> tuple[str, bytes] | str:
         """Return the topic and record of a task's retry, or the reason why it cannot be retried."""
         envelope = one.envelope
         if envelope is None:
@@ -206,7 +212,7 @@ class DeadTasks:
             return str(error)
         return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared
 
-    def _settle(
+    def _store_settlements(
         self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float
     ) -> list[SettledView]:
         at_ms = int(time.time() * 1000)
@@ -221,12 +227,12 @@ class DeadTasks:
             for one, new_key in settled
         ]
         reasons = self._producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
-        done = sum(reason is None for reason in reasons)
+        stored_count = sum(reason is None for reason in reasons)
         with self._lock:
-            self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += done
-        if done:
+            self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += stored_count
+        if stored_count:
             keys = [one.view.key or one.view.place for one, _ in settled]
-            _log.info("dead_tasks_settled verb=%s who=%s count=%d first=%s", verb.value, who, done, keys[0])
+            _log.info("dead_tasks_settled verb=%s who=%s count=%d first=%s", verb.value, who, stored_count, keys[0])
         return [
             SettledView(
                 key=one.view.key,

@@ -29,17 +29,17 @@ _log = logging.getLogger(__name__)
 PAGE_DOUBTS_MAX = 1000
 BARRIER_S = 2.0
 LOGGED_KEYS_MAX = 10
-WORDS = {"executed": Decision.EXECUTED, "retry": Decision.RETRY}
+DECISIONS = {"executed": Decision.EXECUTED, "retry": Decision.RETRY}
 
 
 class Doubts:
-    """Thread-safe. `held` returns the envelope of a task that this node has in memory."""
+    """The API calls for tasks in doubt. Thread-safe. `in_memory` returns the envelope of a task in flight here."""
 
-    def __init__(self, keys: KeyService, stored: StoredTasks, held: Callable[[int], Envelope | None]) -> None:
-        self._keys, self._stored, self._held = keys, stored, held
+    def __init__(self, keys: KeyService, stored: StoredTasks, in_memory: Callable[[int], Envelope | None]) -> None:
+        self._keys, self._stored, self._in_memory = keys, stored, in_memory
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
-        self._logged = 0  # the number in doubt at the last call of `watch`
+        self._logged_in_doubt = 0  # the number in doubt at the last call of `watch`
         self._logged_overtaken = 0
 
     def page(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
@@ -55,10 +55,10 @@ class Doubts:
 
     def resolve(self, keys: Sequence[int], decision: str, *, who: str, timeout_s: float) -> list[ResolvedView]:
         """Apply an operator's decision. Repeating a decision is not an error. Raises `Refused`, `Unavailable`."""
-        if decision not in WORDS:
+        if decision not in DECISIONS:
             raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
         try:
-            decided = set(self._keys.resolve(sorted(set(keys)), WORDS[decision], timeout_s=timeout_s))
+            decided = set(self._keys.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=timeout_s))
         except NoQuorum as error:
             raise Unavailable(f"nothing was resolved: {error}") from error
         except RefusedByLedger as error:
@@ -84,13 +84,13 @@ class Doubts:
     def watch(self) -> None:
         """Log when the number of tasks in doubt rises or reaches zero. One thread calls this periodically."""
         count = self._keys.statistics().in_doubt_count
-        if count > self._logged:
+        if count > self._logged_in_doubt:
             _log.error(
                 "keys_in_doubt count=%d: it is unknown whether these tasks took effect; see `quorate doubt list`", count
             )
-        elif self._logged and not count:
+        elif self._logged_in_doubt and not count:
             _log.info("no_key_in_doubt")
-        self._logged = count
+        self._logged_in_doubt = count
         self._watch_overtaken()
 
     def overtaken(self, *, timeout_s: float) -> OvertakenPage:
@@ -128,8 +128,8 @@ class Doubts:
         """Return the error for a key that was not in doubt, or "" if its state already matches the decision."""
         outcome, claim = self._keys.outcome(key), self._keys.claim_of(key)
         if outcome is not None:
-            is_so = decision == "executed" and outcome is Outcome.DONE
-            return "" if is_so else f"key {key} is not in doubt: the task has finished as {outcome}"
+            matches = decision == "executed" and outcome is Outcome.DONE
+            return "" if matches else f"key {key} is not in doubt: the task has finished as {outcome}"
         if claim is None:
             return f"key {key} is not in doubt: no node has claimed it"
         if claim.state is ClaimState.RELEASED:
@@ -167,7 +167,7 @@ class Doubts:
 
     def _with_tasks(self, views: list[DoubtView], within_s: float) -> list[DoubtView]:
         """Add what each task's record says. A task whose record is not found in time is left as it is."""
-        envelopes = {view.key: self._held(view.key) for view in views}
+        envelopes = {view.key: self._in_memory(view.key) for view in views}
         if wanted := {view.key: view.after for view in views if envelopes[view.key] is None}:
             envelopes |= {key: task.envelope for key, task in self._stored.find(wanted, within_s)[0].items()}
         return [_with_task(view, envelopes[view.key]) for view in views]

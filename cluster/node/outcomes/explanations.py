@@ -29,13 +29,13 @@ from quorate.executor import Executor, Lane
 
 LONGEST_MAX = 100  # running tasks that are searched for the longest one of a lane
 RUNS_MAX = 50  # per task, which may be retried for months
-CLOCKS_MS = 60_000  # the tolerated clock skew between nodes
+CLOCK_SKEW_MS = 60_000  # tolerated between nodes
 OFFSET_MAX_S = 86_399  # the largest UTC offset
-OPEN = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
+NOT_RUNNING = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
 
 
 class Explanations:
-    """Thread-safe. `name` is this node's name, and `lane_for(handler, kind)` returns the current lane."""
+    """Implements `quorate explain`. Thread-safe. `name` is this node's name; `lane_for` returns a handler's lane."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Explanations:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
         facts = self._with_limits(replace(facts, runs=runs))
         waits_here = facts.place is not None and facts.place.running_s is None
-        elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
+        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
         view = ExplainView(
             key=key,
             state=TaskState.WAITING.value if waits_here else status.state.value,
@@ -82,20 +82,22 @@ class Explanations:
             submitted_ms=facts.submitted_ms,
             whys=explain(facts, utc_offset_s),
             runs=runs,
-            ask=next((news.api for news in self._others.news() if elsewhere and news.name == status.node), ""),
+            ask=next((news.api for news in self._others.news() if runs_elsewhere and news.name == status.node), ""),
         )
         return with_last_failure(view, status, facts.envelope)
 
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Add what the record of an unfinished task says, from memory, the delay tiers or the task log."""
         status = facts.status
-        here = self._flow.envelope(status.key)
-        if here is not None and status.state is TaskState.RUNNING:
-            place = self._executor.place(status.key, here.handler, here.kind)
-            return replace(facts, handler=here.handler, submitted_ms=here.submitted_ms, envelope=here, place=place)
-        if here is not None:
-            return self._waiting(facts, here, has_tenant=False)
-        if status.state not in OPEN:
+        in_flight = self._flow.envelope(status.key)
+        if in_flight is not None and status.state is TaskState.RUNNING:
+            place = self._executor.place(status.key, in_flight.handler, in_flight.kind)
+            return replace(
+                facts, handler=in_flight.handler, submitted_ms=in_flight.submitted_ms, envelope=in_flight, place=place
+            )
+        if in_flight is not None:
+            return self._with_queue(facts, in_flight, has_tenant=False)
+        if status.state not in NOT_RUNNING:
             return facts
         due_ms, delayed = self._delayed(status.key, deadline)  # first, because a task moves from a tier to the log
         if delayed is not None:
@@ -104,14 +106,16 @@ class Explanations:
             return facts
         after = status.attempt if status.state is TaskState.RETRYING else 0
         try:
-            found, is_whole = self._stored.find({status.key: after}, max(0.1, deadline - time.monotonic()))
+            found, is_complete = self._stored.find({status.key: after}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
             return replace(facts, is_whole=False)
         if status.key not in found or (delayed is not None and found[status.key].envelope.after < delayed.after):
-            return replace(facts, is_whole=is_whole, overdue_ms=due_ms if is_whole and due_ms <= facts.now_ms else 0)
+            return replace(
+                facts, is_whole=is_complete, overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0
+            )
         queue, envelope = found[status.key]
         facts = self._with_order(facts, envelope.order, deadline)
-        return self._waiting(facts, envelope, has_tenant=bool(queue.tenant))
+        return self._with_queue(facts, envelope, has_tenant=bool(queue.tenant))
 
     def _delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
         """Return the due time and the envelope of a task's newest record in the delay tiers, or 0 and None."""
@@ -120,7 +124,7 @@ class Explanations:
                 return record.due_ms, decode_envelope(record.value)
         return 0, None
 
-    def _waiting(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
+    def _with_queue(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
         is_here = handler in self._executor.handlers
@@ -147,13 +151,13 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        if (here := facts.place or facts.handler_here) is not None and here.lane is not None:
-            lane = here.lane  # the cluster's label lags, because it is learned from finished runs
+        if (local := facts.place or facts.handler_here) is not None and local.lane is not None:
+            lane = local.lane  # the cluster's label lags, because it is learned from finished runs
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
-            paused=_of(limits.paused.values(), subjects),
-            purged=_of(limits.purged.values(), subjects),
+            paused=_changes_for(limits.paused.values(), subjects),
+            purged=_changes_for(limits.purged.values(), subjects),
             is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
             longest=next((one for one in self._executor.longest(LONGEST_MAX) if one.lane is lane), None),
             lane_here=self._executor.statistics().lanes.get(lane),
@@ -164,19 +168,21 @@ class Explanations:
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:
         """Return a task's runs, newest first, searching back to its submit time, which any run reveals if unknown."""
-        chosen = TaskFilter(keys=(key,))
+        run_filter = TaskFilter(keys=(key,))
         try:
             if not submitted_ms:
-                newest = self._history.page(chosen, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic()))
+                newest = self._history.page(
+                    run_filter, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic())
+                )
                 if not newest.runs or not newest.cursor:
                     return newest.runs
                 submitted_ms = newest.runs[0].submitted_ms
-            chosen = replace(chosen, since_ms=max(0, submitted_ms - CLOCKS_MS))
+            run_filter = replace(run_filter, since_ms=max(0, submitted_ms - CLOCK_SKEW_MS))
             left_s = max(0.5, deadline - time.monotonic())
-            return self._history.page(chosen, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
+            return self._history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
         except Unavailable:
             return ()
 
 
-def _of(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
+def _changes_for(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
     return [change for change in changes if str(change.subject) in subjects]

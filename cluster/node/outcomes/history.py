@@ -21,14 +21,14 @@ from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import HistoryPage, TaskFilter
 
 PARTITION = 0
-SLICE_S = 3.0  # the longest that one call scans
+SCAN_S = 3.0  # the longest that one call scans
 PAGE_RUNS_MAX = 500
 
 _log = logging.getLogger(__name__)
 
 
 class TaskHistory:
-    """Thread-safe. Call `store` about once a second and after the last run. `is_kept` enables the history."""
+    """The run history, if `is_kept` enables it. Thread-safe. Call `store` once a second and after the last run."""
 
     def __init__(
         self,
@@ -41,53 +41,53 @@ class TaskHistory:
         is_kept: bool,
     ) -> None:
         self._kafka, self._topic, self._producer, self._notes = kafka, history_topic(prefix), producer, notes
-        self._node, self._is_kept = node, is_kept
-        self._storing = threading.Lock()
+        self._node, self._is_enabled = node, is_kept
+        self._store_lock = threading.Lock()
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
         """Send the runs that have ended since the last call to Kafka."""
-        with self._storing:
+        with self._store_lock:
             runs, left_out = self._notes.take()
             self.counters["history_runs"] += len(runs)
             self.counters["history_left_out"] += left_out
         for block in encode_blocks(self._node, runs, left_out):
-            self._producer.send(self._topic, [(b"", block)], self._hear, chosen=PARTITION)
+            self._producer.send(self._topic, [(b"", block)], self._on_delivery, chosen=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
         """Store these cancellations immediately: a ledger that is rebuilt from Kafka has no other source for them."""
         self._notes.cancelled(keys)
         self.store()
 
-    def page(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
+    def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
-        refuse_filter(chosen)
-        place = parse_cursor(cursor)
-        if not self._is_kept:
+        refuse_filter(run_filter)
+        position = parse_cursor(cursor)
+        if not self._is_enabled:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
-        until = time.monotonic() + min(SLICE_S, timeout_s / 2)
-        search = HistorySearch(chosen=chosen, limit=max(1, min(limit, PAGE_RUNS_MAX)))
-        offset, rows = place or (None, 0)
+        until = time.monotonic() + min(SCAN_S, timeout_s / 2)
+        search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
+        offset, rows = position or (None, 0)
         below = offset if offset is None or not rows else offset + 1
-        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SLICE_S, timeout_s))) as topic:
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             low, end = topic.ends.get(PARTITION, (0, 0))
-            at, goes_on = end if below is None else min(below, end), False
+            reached, has_more = end if below is None else min(below, end), False
             for record in topic.newest_first(PARTITION, below):
                 search.scan(record, rows if record.offset == offset else None)
-                at = record.offset
+                reached = record.offset
                 if search.is_over or search.is_full or time.monotonic() >= until:
-                    goes_on = not search.is_over and search.cursor != f"{low}:0"
+                    has_more = not search.is_over and search.cursor != f"{low}:0"
                     break
         return HistoryPage(
             runs=tuple(sorted(search.found, key=lambda run: run.ended_ms, reverse=True)),
-            cursor=search.cursor if goes_on else "",
-            looked=end - at if goes_on else end - low,
+            cursor=search.cursor if has_more else "",
+            looked=end - reached if has_more else end - low,
             total=end - low,
             back_to_ms=search.back_to_ms,
             left_out=search.left_out,
         )
 
-    def _hear(self, answers: Sequence[Answer]) -> None:
+    def _on_delivery(self, answers: Sequence[Answer]) -> None:
         """Count failed writes. They are not retried, because the history is only informational."""
         for _, reason in answers:
             if reason is not None:

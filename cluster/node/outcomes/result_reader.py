@@ -2,7 +2,8 @@
 
 Results are stored in Kafka, so they outlive every node. `result_index.py` describes what a node keeps in memory. For
 dead tasks, the reader tracks which exist, which are settled, and where the newest are stored. A record with `FLOOR_KEY`
-in the results topic is not a result. It publishes the floor, below which keys may have lost their results.
+in the results topic is not a result. It publishes the *floor*, the key below which results may have expired. Kafka
+keeps results for their TTL plus some *slack*.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ from quorate.cluster.watched_thread import WatchedThread
 ERRORS_MAX = 100_000
 ERRORS_BYTES_MAX = 32 * 1024 * 1024
 FLOOR_KEY = b"floor"
-START_ASK_S = 5.0
+START_TIMEOUT_S = 5.0
 POLL_S = 0.2
-LOOK_EVERY_S = 1.0
-ASK_S = 1.0
-TOLD = 4  # the floor is published this many times per retention slack
-BELIEVED = 2  # a floor is trusted if younger than slack / BELIEVED: Kafka still has what expired since
+UPKEEP_EVERY_S = 1.0
+LEDGER_TIMEOUT_S = 1.0
+FLOORS_PER_SLACK = 4  # the floor is published this many times per retention slack
+FLOOR_TRUST_DIVISOR = 2  # a floor younger than slack / 2 is trusted: Kafka still has what expired since
 
 RecordPosition = tuple[int, int]  # partition and offset
 Answer = TypeVar("Answer")
@@ -48,14 +49,14 @@ class _Floor(NamedTuple):
     floor: int = 0
 
 
-class _Death(NamedTuple):
+class _DeadTask(NamedTuple):
     reason: str
     place: RecordPosition
     classes: tuple[str, ...]
 
 
 class ResultReader:
-    """Thread-safe. `producer` must use `acks=all`.
+    """The `results` thread and its index. Thread-safe. `producer` must use `acks=all`.
 
     `handed_out(timeout_s)` returns the lowest key that was never reserved, or None without a quorum.
     """
@@ -73,50 +74,50 @@ class ResultReader:
     ) -> None:
         self._kafka, self._results_topic, self._dead_topic = kafka, results_topic, dead_topic
         self._producer, self._ttl_s, self._slack_ms = producer, ttl_s, int(slack_s(ttl_s) * 1000)
-        self._handed_out = handed_out
+        self._high_water = handed_out
         self._ends = TopicEnds(kafka, [results_topic, dead_topic])
         self._lock = threading.Lock()
-        self._news = threading.Condition(self._lock)
-        self._fetching = threading.Lock()
-        self._read: dict[tuple[str, int], int] = {}  # (topic, partition) -> the next offset to index
-        self._view = ResultIndex(ttl_s)
-        self._errors: BoundedCache[_Death] = BoundedCache(
+        self._progress = threading.Condition(self._lock)
+        self._fetch_lock = threading.Lock()
+        self._next_offsets: dict[tuple[str, int], int] = {}  # (topic, partition) -> the next offset to index
+        self._index = ResultIndex(ttl_s)
+        self._errors: BoundedCache[_DeadTask] = BoundedCache(
             lambda item: len(item.reason), items_max=ERRORS_MAX, bytes_max=ERRORS_BYTES_MAX
         )
         self._settled = SettledDead()
-        self._knows_missed = False  # the index accounts for results that were deleted before this node read them
-        self._believes_floors = True
+        self._has_floor = False  # the index accounts for results that were deleted before this node read them
+        self._trusts_floors = True
         self._floor = _Floor()  # the newest published floor
-        self._told_ms = 0
-        self._look_at_s = 0.0
+        self._published_ms = 0
+        self._upkeep_at = 0.0
         self._thread = WatchedThread("results", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
     def find(self, key: int) -> Found:
         with self._lock:
-            return self._view.find(key, _now_ms())
+            return self._index.find(key, _now_ms())
 
     def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
         """Read results from the spans that `find` returned for each key. Keys not read in time are omitted."""
         deadline = time.monotonic() + timeout_s
-        if not self._fetching.acquire(timeout=timeout_s):  # one fetch at a time bounds the cost
+        if not self._fetch_lock.acquire(timeout=timeout_s):  # one fetch at a time bounds the cost
             return {}
         try:
             with TopicSlice(self._kafka, self._results_topic, timeout_s=timeout_s) as topic:
-                return self._fetched(topic, wanted, deadline)
+                return self._read_spans(topic, wanted, deadline)
         except Unavailable as error:
             _log.debug("results_not_fetched why=%s", error)
             return {}
         finally:
-            self._fetching.release()
+            self._fetch_lock.release()
 
-    def _fetched(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
-        spans = {span for of_key in wanted.values() for span in of_key}
+    def _read_spans(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
+        spans = {span for key_spans in wanted.values() for span in key_spans}
         values: dict[int, tuple[int, Found]] = {}  # with timestamps, because the newest result wins
         for span in spans:
             if time.monotonic() >= deadline:
-                unread = {key for key, of_key in wanted.items() if span in of_key}
-                wanted = {key: of_key for key, of_key in wanted.items() if key not in unread}
+                unread = {key for key, key_spans in wanted.items() if span in key_spans}
+                wanted = {key: key_spans for key, key_spans in wanted.items() if key not in unread}
                 continue
             place = f"{span.partition}:{span.first}"
             for record in topic.records(place, {span.partition: span.first}):
@@ -124,7 +125,7 @@ class ResultReader:
                     break
                 key = int.from_bytes(record.key, "big") if record.key != FLOOR_KEY else 0
                 if key in wanted and record.stored_ms >= values.get(key, (0, None))[0]:
-                    has_expired = self._view.has_expired(record.stored_ms, _now_ms())
+                    has_expired = self._index.has_expired(record.stored_ms, _now_ms())
                     found = Found(is_gone=True) if has_expired else Found(record.value)
                     values[key] = record.stored_ms, found
         return {key: values[key][1] if key in values else Found(is_gone=True) for key in wanted}
@@ -165,115 +166,120 @@ class ResultReader:
             ends = {place: end for place, end in self._ends.read(timeout_s).items() if end > 0 and place[0] in topics}
         except Unavailable:
             return False
-        needs_missed = self._results_topic in topics
-        with self._news:
-            return self._news.wait_for(
+        needs_floor = self._results_topic in topics
+        with self._progress:
+            return self._progress.wait_for(
                 lambda: (
-                    (self._knows_missed or not needs_missed)
-                    and all(self._read.get(place, 0) >= end for place, end in ends.items())
+                    (self._has_floor or not needs_floor)
+                    and all(self._next_offsets.get(place, 0) >= end for place, end in ends.items())
                 ),
                 timeout_s,
             )
 
     def _run(self) -> None:
-        if self._patiently(self._ends.read) is None:  # retention is set only once, so wait for Kafka first
+        if self._retry_until_available(self._ends.read) is None:  # retention is set only once, so wait for Kafka first
             return
         reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
         if reason is not None:
-            self._believes_floors = False  # Kafka may delete results before their time
+            self._trusts_floors = False  # Kafka may delete results before their time
             _log.warning("results_kept_as_the_topic_says why=%s", reason)
-        begins, ends = self._patiently(self._ends.begins), self._patiently(self._ends.read)
+        begins, ends = self._retry_until_available(self._ends.begins), self._retry_until_available(self._ends.read)
         both = [self._results_topic, self._dead_topic]
-        consumer = self._patiently(lambda timeout_s: whole_topics_consumer(self._kafka, both, timeout_s=timeout_s))
+        consumer = self._retry_until_available(
+            lambda timeout_s: whole_topics_consumer(self._kafka, both, timeout_s=timeout_s)
+        )
         if begins is None or ends is None or consumer is None:
             return
         with self._lock:
-            self._read = dict(begins)
-            self._knows_missed = not any(self._of_results(begins).values())
+            self._next_offsets = dict(begins)
+            self._has_floor = not any(self._only_results(begins).values())
         try:
             while not self._thread.stopping.is_set():
                 first = consumer.poll(POLL_S)
                 messages = [] if first is None else [first, *consumer.consume(500, 0)]
-                with self._news:
+                with self._progress:
                     for message in messages:
                         if message.error() is None:
                             topic, partition, offset = record_position(message)
                             at_ms, raw_key, value = message.timestamp()[1], message.key(), message.value()
                             if topic == self._dead_topic:
-                                self._hear_dead((partition, offset), raw_key or b"", value or b"")
+                                self._index_dead((partition, offset), raw_key or b"", value or b"")
                             elif raw_key == FLOOR_KEY:
-                                self._hear_floor(at_ms, value)
+                                self._index_floor(at_ms, value)
                             else:
-                                self._hear_result((partition, offset), at_ms, raw_key, value or b"")
-                            self._read[topic, partition] = offset + 1
-                    self._news.notify_all()
-                self._look_after(ends)
+                                self._index_result((partition, offset), at_ms, raw_key, value or b"")
+                            self._next_offsets[topic, partition] = offset + 1
+                    self._progress.notify_all()
+                self._upkeep(ends)
         finally:
             consumer.close()
             self._ends.close()
 
-    def _patiently(self, ask: Callable[[float], Answer]) -> Answer | None:
-        """Retry `ask` until Kafka answers, as a new topic may have no leader yet. Return None if the node stops."""
+    def _retry_until_available(self, request: Callable[[float], Answer]) -> Answer | None:
+        """Retry `request` until Kafka answers, as a new topic may have no leader yet. Return None if the node stops."""
         while not self._thread.stopping.is_set():
             try:
-                return ask(START_ASK_S)
+                return request(START_TIMEOUT_S)
             except Unavailable as error:
                 _log.info("results_not_read_yet why=%s", error)
                 self._thread.stopping.wait(POLL_S)
         return None
 
-    def _hear_result(self, place: RecordPosition, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
+    def _index_result(self, place: RecordPosition, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
         try:
             key = decode_key(raw_key)
         except RecordError:
             return
-        self._view.read(*place, at_ms, key, value, _now_ms())
+        self._index.read(*place, at_ms, key, value, _now_ms())
 
-    def _hear_dead(self, place: RecordPosition, raw_key: bytes, value: bytes) -> None:
+    def _index_dead(self, place: RecordPosition, raw_key: bytes, value: bytes) -> None:
         one = decode_dead(value)
         self._settled.read(raw_key, one)
         if isinstance(one, DeadRecord) and len(raw_key) == 8:  # the reason is kept even after it is settled
-            self._errors.put(int.from_bytes(raw_key, "big"), _Death(one.reason, place, one.classes))
+            self._errors.put(int.from_bytes(raw_key, "big"), _DeadTask(one.reason, place, one.classes))
 
-    def _hear_floor(self, at_ms: int, value: bytes | None) -> None:
+    def _index_floor(self, at_ms: int, value: bytes | None) -> None:
         with contextlib.suppress(RecordError):
             self._floor = max(self._floor, _Floor(at_ms, decode_key(value)))
 
-    def _look_after(self, ends: Mapping[tuple[str, int], int]) -> None:
+    def _upkeep(self, ends: Mapping[tuple[str, int], int]) -> None:
         """Periodically expire results, and find or publish the floor. `ends` are the end offsets at startup."""
-        if time.monotonic() < self._look_at_s:
+        if time.monotonic() < self._upkeep_at:
             return
-        self._look_at_s = time.monotonic() + LOOK_EVERY_S
+        self._upkeep_at = time.monotonic() + UPKEEP_EVERY_S
         self._ends.close_if_idle()
         now_ms = _now_ms()
         with self._lock:
-            self._view.expire(now_ms)
-        if not all(self._read.get(place, 0) >= end for place, end in self._of_results(ends).items()):
+            self._index.expire(now_ms)
+        if not all(self._next_offsets.get(place, 0) >= end for place, end in self._only_results(ends).items()):
             return
-        if not self._knows_missed:
-            self._find_missed(now_ms)
-        elif self._view.floor and max(self._told_ms, self._floor.at_ms) < now_ms - self._slack_ms // TOLD:
-            self._told_ms = now_ms
-            record = (FLOOR_KEY, encode_key(self._view.floor))
-            self._producer.send(self._results_topic, [record], _log_untold)
+        if not self._has_floor:
+            self._find_floor(now_ms)
+        elif (
+            self._index.floor
+            and max(self._published_ms, self._floor.at_ms) < now_ms - self._slack_ms // FLOORS_PER_SLACK
+        ):
+            self._published_ms = now_ms
+            record = (FLOOR_KEY, encode_key(self._index.floor))
+            self._producer.send(self._results_topic, [record], _log_floor_errors)
 
-    def _find_missed(self, now_ms: int) -> None:
+    def _find_floor(self, now_ms: int) -> None:
         """Find the key below which Kafka may have deleted results before this node could read them."""
-        told = self._floor
-        is_believed = self._believes_floors and told.at_ms > now_ms - self._slack_ms // BELIEVED
-        floor = told.floor if is_believed else self._handed_out(ASK_S)
+        published = self._floor
+        is_trusted = self._trusts_floors and published.at_ms > now_ms - self._slack_ms // FLOOR_TRUST_DIVISOR
+        floor = published.floor if is_trusted else self._high_water(LEDGER_TIMEOUT_S)
         if floor is None:
             return  # no quorum; the next call tries again
-        with self._news:
-            self._view.miss_below(floor)
-            self._knows_missed = True
-            self._news.notify_all()
+        with self._progress:
+            self._index.miss_below(floor)
+            self._has_floor = True
+            self._progress.notify_all()
 
-    def _of_results(self, places: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
+    def _only_results(self, places: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
         return {place: offset for place, offset in places.items() if place[0] == self._results_topic}
 
 
-def _log_untold(answers: Sequence[tuple[int, str | None]]) -> None:
+def _log_floor_errors(answers: Sequence[tuple[int, str | None]]) -> None:
     for _, reason in answers:
         if reason is not None:
             _log.debug("floor_of_results_not_told why=%s", reason)

@@ -20,7 +20,7 @@ OTHERS = "(others)"
 
 
 class NodeRuns:
-    """`submitted`, `retried` and `dead` return the counts by handler since the node started."""
+    """Builds the `RunsView`. `submitted`, `retried` and `dead` return counts by handler since the node started."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class NodeRuns:
         self._submitted, self._retried, self._dead = submitted, retried, dead
         self._history = RunHistory()
 
-    def look(self) -> None:
+    def sample(self) -> None:
         """Sample the totals if that is due. One thread calls this about once a second."""
         now_ms = int(time.time() * 1000)
         if self._history.is_due(now_ms):
@@ -43,31 +43,31 @@ class NodeRuns:
 
     def view(self, after_ms: int) -> RunsView:
         """Return the totals, and the periods that started after `after_ms`."""
-        ran = self._executor.runs()
-        totals = RunTotals.of(ran.values())
+        runs = self._executor.runs()
+        totals = RunTotals.of(runs.values())
         return RunsView(
             node=self._node,
-            handlers=self._by_handler(ran),
+            handlers=self._by_handler(runs),
             periods=tuple(_period(begin_ms, one) for begin_ms, one in self._history.periods(totals, after_ms)),
         )
 
-    def _by_handler(self, ran: Mapping[str, HandlerRuns]) -> tuple[HandlerRunsView, ...]:
+    def _by_handler(self, runs: Mapping[str, HandlerRuns]) -> tuple[HandlerRunsView, ...]:
         """Return the busiest handlers individually, and all others in one entry."""
         submitted, retried, dead = self._submitted(), self._retried(), self._dead()
-        busy: Counter[str] = Counter({name: one.started for name, one in ran.items()})
+        activity: Counter[str] = Counter({name: one.started for name, one in runs.items()})
         for counts in (submitted, retried, dead):
-            busy.update(counts)
-        named = {name for name, _ in busy.most_common(HANDLERS_MAX)}
-        parts: dict[str, list[str]] = {}
-        for name in sorted(busy):
-            parts.setdefault(name if name in named else OTHERS, []).append(name)
+            activity.update(counts)
+        named = {name for name, _ in activity.most_common(HANDLERS_MAX)}
+        groups: dict[str, list[str]] = {}
+        for name in sorted(activity):
+            groups.setdefault(name if name in named else OTHERS, []).append(name)
         return tuple(
             _handler(
-                shown,
-                RunTotals.of(ran[name] for name in names if name in ran),
+                label,
+                RunTotals.of(runs[name] for name in names if name in runs),
                 *(sum(counts.get(name, 0) for name in names) for counts in (submitted, retried, dead)),
             )
-            for shown, names in parts.items()
+            for label, names in groups.items()
         )
 
 

@@ -12,9 +12,9 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.log.records import StoredRecord
 
-KEPT_S = 7 * 86_400.0  # so that operators can still see what happened to them
-LOOK_EVERY_S = 600.0
-ASK_S = 5.0
+RETENTION_S = 7 * 86_400.0  # so that operators can still see what happened to them
+SWEEP_EVERY_S = 600.0
+KAFKA_TIMEOUT_S = 5.0
 
 
 class SettledRecords:
@@ -31,30 +31,30 @@ class SettledRecords:
         *,
         outcome_of: Callable[[int], str],
         is_settled: Callable[[int, str], bool],
-        kept_s: float = KEPT_S,
+        kept_s: float = RETENTION_S,
     ) -> None:
         self._kafka, self._topic = kafka, topic
         self._deleter = RecordDeleter(kafka)
         self._outcome_of, self._is_settled, self._kept_s = outcome_of, is_settled, kept_s
-        self._look_at = 0.0
+        self._sweep_at = 0.0
 
     def sweep(self) -> None:
         """Delete each partition up to its first recent or unsettled record, if that is due. Raises `Unavailable`."""
         self._deleter.close_if_idle()
-        if time.monotonic() < self._look_at:
+        if time.monotonic() < self._sweep_at:
             return
-        self._look_at = time.monotonic() + LOOK_EVERY_S
-        old_ms = int((time.time() - self._kept_s) * 1000)
+        self._sweep_at = time.monotonic() + SWEEP_EVERY_S
+        cutoff_ms = int((time.time() - self._kept_s) * 1000)
         below: dict[tuple[str, int], int] = {}
-        with TopicSlice(self._kafka, self._topic, timeout_s=ASK_S) as topic:
+        with TopicSlice(self._kafka, self._topic, timeout_s=KAFKA_TIMEOUT_S) as topic:
             for partition, (low, _) in topic.ends.items():
                 for record in topic.records("", {partition: low}):
-                    if record.stored_ms > old_ms or self._is_open(record):
+                    if record.stored_ms > cutoff_ms or self._is_unsettled(record):
                         break
                     below[self._topic, partition] = record.offset + 1
         self._deleter.delete_below(below)
 
-    def _is_open(self, record: StoredRecord) -> bool:
+    def _is_unsettled(self, record: StoredRecord) -> bool:
         one = decode_dead(record.value)
         if not isinstance(one, DeadRecord):
             return False

@@ -31,41 +31,45 @@ class StoredTask(NamedTuple):
 
 
 class StoredTasks:
-    """Thread-safe. One search runs at a time, and no Kafka client stays open between searches."""
+    """Searches by key. Thread-safe. One search runs at a time, and no Kafka client stays open between searches."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
         self._kafka, self._prefix = kafka, prefix
-        self._reading = threading.Lock()
+        self._read_lock = threading.Lock()
 
     def find(self, wanted: Mapping[int, int], timeout_s: float) -> tuple[dict[int, StoredTask], bool]:
         """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
 
         Args:
-            wanted: For each key, the `after` of the record to look for. An earlier record is returned if there is no
-                other.
+            wanted: For each key, the number of failed attempts (`Envelope.after`) in the record to look for. An earlier
+                record is returned if there is no other.
             timeout_s: Deadline in seconds.
         """
         deadline = time.monotonic() + min(timeout_s, FIND_S)
         found: dict[int, StoredTask] = {}
-        if not self._reading.acquire(timeout=max(0.0, deadline - time.monotonic())):
+        if not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, False
         try:
             return found, self._search(wanted, found, deadline)
         finally:
-            self._reading.release()
+            self._read_lock.release()
 
     def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
         missing = {encode_key(key): key for key in wanted}
         spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
-        own = {
+        expected = {
             (topic, partition_of(key, keys_together(topic), count))
             for topic, count in Counter(topic for topic, _ in spans).items()
             for key in missing
         }
         with closing(span_consumer(self._kafka)) as consumer:
-            for chosen in (spans.keys() & own, spans.keys() - own):
-                part = {place: spans[place] for place in chosen if spans[place].first < spans[place].stop}
-                for (topic, _), messages, _ in read_spans(consumer, part, silence_s=_left_s(deadline)):
+            for partitions in (spans.keys() & expected, spans.keys() - expected):
+                nonempty = {
+                    partition: spans[partition]
+                    for partition in partitions
+                    if spans[partition].first < spans[partition].stop
+                }
+                for (topic, _), messages, _ in read_spans(consumer, nonempty, silence_s=_left_s(deadline)):
                     for message in messages:
                         key = missing.get(message.key() or b"")
                         if key is not None and (task := _decode(topic, message.value() or b"")) is not None:

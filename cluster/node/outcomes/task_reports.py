@@ -25,9 +25,9 @@ class TaskReports:
         self._output: OrderedDict[int, str] = OrderedDict()
         self._output_characters = 0
 
-    def progressed(self, news: Sequence[Progress]) -> None:
+    def progressed(self, reports: Sequence[Progress]) -> None:
         with self._lock:
-            for one in news:
+            for one in reports:
                 self._progress[one.key] = one
                 self._progress.move_to_end(one.key)
             while len(self._progress) > PROGRESS_KEYS_MAX:
@@ -35,15 +35,15 @@ class TaskReports:
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
         """Drop the tasks' progress and keep their output. This takes no lock if there is neither."""
-        wordy = [outcome for outcome in outcomes if outcome.output is not None]
-        if not wordy and not self._progress:
+        with_output = [outcome for outcome in outcomes if outcome.output is not None]
+        if not with_output and not self._progress:
             return
         with self._lock:
             if self._progress:
                 for outcome in outcomes:
                     self._progress.pop(outcome.key, None)
-            for outcome in wordy:
-                self._keep(outcome.key, outcome.output or "")
+            for outcome in with_output:
+                self._store_output(outcome.key, outcome.output or "")
 
     def done(self, keys: Sequence[int]) -> None:
         """Drop the progress of tasks that finished without output."""
@@ -62,9 +62,9 @@ class TaskReports:
     def output(self, key: int) -> str | None:
         return self._output.get(key)
 
-    def _keep(self, key: int, text: str) -> None:
+    def _store_output(self, key: int, text: str) -> None:
         self._output_characters += len(text) - len(self._output.pop(key, ""))
         self._output[key] = text
         while len(self._output) > OUTPUT_KEYS_MAX or self._output_characters > OUTPUT_CHARACTERS_MAX:
-            _, gone = self._output.popitem(last=False)
-            self._output_characters -= len(gone)
+            _, evicted = self._output.popitem(last=False)
+            self._output_characters -= len(evicted)

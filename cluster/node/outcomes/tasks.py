@@ -24,11 +24,11 @@ from quorate.executor import encode_value
 
 WAIT_POLL_S = 0.001
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the marks
-NOTHING = encode_value(None)  # the result of a handler that returned None
-IN_HAND_MAX = 100_000
-NEWS_OLD_S = 10.0  # older statuses of other nodes are ignored
+NONE_RESULT = encode_value(None)  # None is not stored in Kafka
+IN_FLIGHT_MAX = 100_000
+STATUS_EXPIRES_S = 10.0  # older statuses of other nodes are ignored
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
-NOT_LOOKED_THROUGH = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
+SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
@@ -54,13 +54,13 @@ class NodeTasks:
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         deadline = time.monotonic() + timeout_s
-        asked = _Asked(self._keys, self._name)
-        statuses = [self._status(key, asked, with_result, timeout_s) for key in keys]
-        if asked.spans:
-            fetched = self._results.fetch(asked.spans, max(0.1, deadline - time.monotonic()))
-            for place, one in enumerate(statuses):
+        cache = _RequestCache(self._keys, self._name)
+        statuses = [self._status(key, cache, with_result, timeout_s) for key in keys]
+        if cache.spans:
+            fetched = self._results.fetch(cache.spans, max(0.1, deadline - time.monotonic()))
+            for index, one in enumerate(statuses):
                 if (found := fetched.get(one.key)) is not None:
-                    statuses[place] = replace(one, result=found.value, is_result_gone=found.is_gone)
+                    statuses[index] = replace(one, result=found.value, is_result_gone=found.is_gone)
         return self._with_delays(statuses, deadline)
 
     def _with_delays(self, statuses: list[TaskStatus], deadline: float) -> list[TaskStatus]:
@@ -68,59 +68,59 @@ class NodeTasks:
         wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
         if not wanted:
             return statuses
-        found, is_whole = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
-        for place, one in enumerate(statuses):
+        found, is_complete = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
+        for index, one in enumerate(statuses):
             if (due := found.get(one.key)) is not None and one.state in MAY_BE_DELAYED:
                 state = TaskState.DELAYED if one.state is TaskState.WAITING else one.state
                 error = due.error or one.error
-                statuses[place] = replace(
+                statuses[index] = replace(
                     one, state=state, due_ms=due.at_ms, when_due=due.when_due, error=error, traceback=due.traceback
                 )
-            elif one.state is TaskState.WAITING and not is_whole:
-                statuses[place] = replace(one, error=NOT_LOOKED_THROUGH)
+            elif one.state is TaskState.WAITING and not is_complete:
+                statuses[index] = replace(one, error=SEARCH_INCOMPLETE)
         return statuses
 
-    def _status(self, key: int, asked: _Asked, with_result: bool, timeout_s: float) -> TaskStatus:
+    def _status(self, key: int, cache: _RequestCache, with_result: bool, timeout_s: float) -> TaskStatus:
         outcome = self._keys.outcome(key)
         if outcome is None:
-            return self._open(key, asked)
+            return self._unfinished_status(key, cache)
         match STATES.get(outcome, TaskState.DEAD):
             case TaskState.CANCELLED | TaskState.EXPIRED as state:
                 return TaskStatus(key=key, state=state)
             case TaskState.DONE:
                 done = TaskStatus(key=key, state=TaskState.DONE)
-                return self._with_result(done, asked, timeout_s) if with_result else done
+                return self._with_result(done, cache, timeout_s) if with_result else done
             case _:
                 error = self._results.error(key)
-                if error is None and self._knows_all(asked, timeout_s):
+                if error is None and self._has_read_results(cache, timeout_s):
                     error = self._results.error(key)
                 reason, classes = error or ("the reason is no longer stored", ())
                 return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
 
-    def _with_result(self, done: TaskStatus, asked: _Asked, timeout_s: float) -> TaskStatus:
+    def _with_result(self, done: TaskStatus, cache: _RequestCache, timeout_s: float) -> TaskStatus:
         found = self._results.find(done.key)
         if found == Found():
-            if not self._knows_all(asked, timeout_s):
+            if not self._has_read_results(cache, timeout_s):
                 return done
             found = self._results.find(done.key)
         if found.spans:
-            asked.spans[done.key] = found.spans
+            cache.spans[done.key] = found.spans
             return done
-        value = NOTHING if found == Found() else found.value
+        value = NONE_RESULT if found == Found() else found.value
         return replace(done, result=value, is_result_gone=found.is_gone)
 
-    def _knows_all(self, asked: _Asked, timeout_s: float) -> bool:
-        if asked.knows_all is None:
-            asked.knows_all = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
-        return asked.knows_all
+    def _has_read_results(self, cache: _RequestCache, timeout_s: float) -> bool:
+        if cache.has_read_results is None:
+            cache.has_read_results = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
+        return cache.has_read_results
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
         ended, open_keys = self._keys.tally(keys)
-        asked, claims = _Asked(self._keys, self._name), self._keys.claims_among(open_keys)
-        in_hand = asked.elsewhere.keys() | self._flow.in_hand(IN_HAND_MAX)
-        unclaimed = in_hand.intersection(open_keys) - {claim.key for claim in claims}
-        states = Counter(self._state(claim, asked) for claim in claims)
+        cache, claims = _RequestCache(self._keys, self._name), self._keys.claims_among(open_keys)
+        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
+        unclaimed = in_flight.intersection(open_keys) - {claim.key for claim in claims}
+        states = Counter(self._state(claim, cache) for claim in claims)
         states[TaskState.RUNNING] += len(unclaimed)
         known = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
         counts = TaskCounts(
@@ -135,8 +135,8 @@ class NodeTasks:
         )
         return counts, open_keys
 
-    def _state(self, claim: Claim, asked: _Asked) -> TaskState:
-        node, is_open = asked.whose(claim.session)
+    def _state(self, claim: Claim, cache: _RequestCache) -> TaskState:
+        node, is_open = cache.session_names(claim.session)
         waiting = TaskStatus(key=claim.key, state=TaskState.WAITING)
         return claimed_status(waiting, claim, is_open=is_open, node=node, why="").state
 
@@ -158,22 +158,22 @@ class NodeTasks:
         text = self._reports.output(key)
         return None if text is None else OutputView(key=key, node=self._name, text=text)
 
-    def _open(self, key: int, asked: _Asked) -> TaskStatus:
-        status = self._in_hand(key, asked)
+    def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
+        status = self._unclaimed_status(key, cache)
         claim = self._keys.claim_of(key)
         if claim is None:
             return status
-        node, is_open = asked.whose(claim.session)
-        why = asked.whys.get(key, "") if claim.state is ClaimState.IN_DOUBT else ""
+        node, is_open = cache.session_names(claim.session)
+        why = cache.doubt_reasons.get(key, "") if claim.state is ClaimState.IN_DOUBT else ""
         return claimed_status(status, claim, is_open=is_open, node=node, why=why)
 
-    def _in_hand(self, key: int, asked: _Asked) -> TaskStatus:
+    def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         if self._flow.is_running(key):
-            told = self._reports.progress(key)
-            progress = None if told is None else ProgressView(done=told.done, total=told.total, note=told.note)
+            report = self._reports.progress(key)
+            progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
             return TaskStatus(key=key, state=TaskState.RUNNING, node=self._name, progress=progress)
-        if key in asked.elsewhere:
-            node, progress = asked.elsewhere[key]
+        if key in cache.on_other_nodes:
+            node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
         if (loss := self._loss()) is not None and loss.had_ended(key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
@@ -181,25 +181,25 @@ class NodeTasks:
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 
-class _Asked:
+class _RequestCache:
     """Caches the lookups of one call, each made only if a key needs it."""
 
     def __init__(self, keys: KeyService, own_name: str) -> None:
         self._keys = keys
-        self.whose = SessionNames(keys, own_name)
-        self.knows_all: bool | None = None
+        self.session_names = SessionNames(keys, own_name)
+        self.has_read_results: bool | None = None
         self.spans: dict[int, Sequence[Span]] = {}
 
     @cached_property
-    def whys(self) -> dict[int, str]:
+    def doubt_reasons(self) -> dict[int, str]:
         return {key: doubt.why for key, doubt in self._keys.in_doubt().items()}
 
     @cached_property
-    def elsewhere(self) -> dict[int, tuple[str, ProgressView | None]]:
+    def on_other_nodes(self) -> dict[int, tuple[str, ProgressView | None]]:
         """The node and progress of each key that another node has recently reported as in flight."""
         found: dict[int, tuple[str, ProgressView | None]] = {}
         for age_s, status in self._keys.peer_status().values():
-            if age_s < NEWS_OLD_S:
+            if age_s < STATUS_EXPIRES_S:
                 news = decode_news(status)
                 found |= dict.fromkeys(news.in_flight, (news.name, None))
                 found |= {key: (news.name, progress) for key, progress in news.progress.items()}

@@ -39,7 +39,7 @@ def named_partition(prefix: str, name: str) -> PartitionId:
 
 
 class LocalTasks:
-    """Thread-safe. `name` is this node's name."""
+    """Answers the queries of `peer_queries.py`. Thread-safe. `name` is this node's name."""
 
     def __init__(self, name: str, prefix: str, flow: FlowThread, executor: Executor) -> None:
         self._name, self._prefix, self._flow, self._executor = name, prefix, flow, executor
@@ -48,20 +48,21 @@ class LocalTasks:
         if query.state == WAITING:
             running = [one.key for one in self._executor.longest(RUNNING_MAX) if query.handler in ("", one.handler)]
             return Reply(self._flow.summary.partitions, self._open_parts(query), running[:RUNNING_KEYS_MAX])
-        first = FirstTasks(query, TASKS_BYTES_MAX)
-        first.add(self._running(query))
-        return Reply(tasks=first.page().tasks, stop=first.stop)
+        collector = FirstTasks(query, TASKS_BYTES_MAX)
+        collector.add(self._running(query))
+        return Reply(tasks=collector.page().tasks, stop=collector.stop)
 
     def _open_parts(self, query: Query) -> list[OpenPart]:
+        """Return, per partition, the offsets of the matching unfinished tasks that follow the query's cursor."""
         cursor, found = parse_offsets(query.cursor), []
         for partition, offsets in sorted(self._flow.open_offsets(query.handler, query.tenant).items()):
             name = partition_name(self._prefix, partition)
             offsets.remove_range(0, cursor.get(name, 0))
             if offsets:
                 found.append((name, offsets))
-        chosen, has_others = found[:PARTITIONS_MAX], len(found) > PARTITIONS_MAX
-        count = min(query.limit, OFFSETS_MAX // max(1, len(chosen)))
-        return [OpenPart(name, list(islice(each, count)), has_others or len(each) > count) for name, each in chosen]
+        included, is_truncated = found[:PARTITIONS_MAX], len(found) > PARTITIONS_MAX
+        count = min(query.limit, OFFSETS_MAX // max(1, len(included)))
+        return [OpenPart(name, list(islice(each, count)), is_truncated or len(each) > count) for name, each in included]
 
     def _running(self, query: Query) -> Iterator[UnfinishedView]:
         now_ms = time.time_ns() // 1_000_000

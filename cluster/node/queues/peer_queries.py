@@ -1,4 +1,4 @@
-"""Asks all connected nodes a question about their tasks, and answers their questions (shell).
+"""Queries all connected nodes for their tasks, and answers their queries (shell).
 
 A client can therefore list the whole cluster's tasks through any one node.
 """
@@ -17,31 +17,31 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.errors import ExecutorError
 
-QUESTIONS_MAX = 100  # further ones are dropped, and their senders report an incomplete list
+QUERIES_MAX = 100  # further ones are dropped, and their senders report an incomplete list
 REPLY_S = 2.0
 
 
 class PeerQueries:
-    """Thread-safe. `address` is this node's peer address, and `answer` returns its own reply."""
+    """Sends and answers queries. Thread-safe. `address` is this node's peer address; `answer` builds its reply."""
 
     def __init__(
         self, address: str, keys: KeyService, answer: Callable[[Query], Reply], failed: Callable[[BaseException], None]
     ) -> None:
         self._address, self._keys, self._answer = address, keys, answer
-        self._questions: queue.SimpleQueue[tuple[str, int, Query]] = queue.SimpleQueue()
-        self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open question
+        self._queries: queue.SimpleQueue[tuple[str, int, Query]] = queue.SimpleQueue()
+        self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
         self._thread = OnDemandThread("queue-queries", self._answer_all, failed)
         self.stop = self._thread.stop
 
     def start(self) -> None:
         """Start receiving. Messages about anything else still go to the receiver that was set before."""
-        other = self._keys.on_message
+        previous_receiver = self._keys.on_message
 
         def receive(peer: str, data: bytes) -> None:
             if data.startswith(MAGIC):
                 self._receive(peer, data)
-            elif other is not None:
-                other(peer, data)
+            elif previous_receiver is not None:
+                previous_receiver(peer, data)
 
         self._keys.on_message = receive
 
@@ -67,12 +67,12 @@ class PeerQueries:
         match decode_message(data):
             case number, Reply() as reply if (inbox := self._replies.get(number)) is not None:
                 inbox.put((peer, reply))
-            case number, Query() as query if self._questions.qsize() < QUESTIONS_MAX:
-                self._questions.put((peer, number, query))
+            case number, Query() as query if self._queries.qsize() < QUERIES_MAX:
+                self._queries.put((peer, number, query))
                 self._thread.start()
 
     def _answer_all(self) -> None:
-        while not (self._questions.empty() or self._thread.stopping.is_set()):
-            peer, number, query = self._questions.get()
+        while not (self._queries.empty() or self._thread.stopping.is_set()):
+            peer, number, query = self._queries.get()
             with contextlib.suppress(ExecutorError, ConsensusError, TimeoutError):  # the node is stopping or overloaded
                 self._keys.send(peer, encode_message(number, self._answer(query)))

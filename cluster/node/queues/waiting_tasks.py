@@ -22,7 +22,7 @@ READ_BYTES_MAX = 4 * PAGE_BYTES_MAX
 
 
 class WaitingTasks:
-    """Thread-safe, because no state is kept between requests."""
+    """Reads waiting tasks for listings. Thread-safe, because no state is kept between requests."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
         self._kafka, self._prefix, self._keys = kafka, prefix, keys
@@ -31,20 +31,20 @@ class WaitingTasks:
         self, query: Query, parts: Sequence[OpenPart], running: Container[int], timeout_s: float
     ) -> dict[str, PartitionRows]:
         """Return the waiting tasks by partition name, as far as time and memory allow. Raises `Unavailable`."""
-        places = {named_partition(self._prefix, part.name): part for part in parts}
-        found = {place: PartitionRows(part.offsets[0]) for place, part in places.items()}
-        deadline, room = time.monotonic() + min(READ_S, timeout_s / 2), READ_BYTES_MAX
-        offsets = {place: part.offsets for place, part in places.items()}
+        by_partition = {named_partition(self._prefix, part.name): part for part in parts}
+        found = {partition: PartitionRows(part.offsets[0]) for partition, part in by_partition.items()}
+        deadline, free_bytes = time.monotonic() + min(READ_S, timeout_s / 2), READ_BYTES_MAX
+        offsets = {partition: part.offsets for partition, part in by_partition.items()}
         with closing(read_chosen(self._kafka, offsets, timeout_s=timeout_s)) as records:
-            for place, offset, key, value in records:
-                rows, part = found[place], places[place]
+            for partition, offset, key, value in records:
+                rows, part = found[partition], by_partition[partition]
                 rows.stop, rows.has_more = offset + 1, part.has_more or offset < part.offsets[-1]
-                if (view := self._view(query, place[0], key, value, running)) is not None:
+                if (view := self._view(query, partition[0], key, value, running)) is not None:
                     rows.rows.append((offset, view))
-                    room -= size_of(view)
-                if room < 0 or time.monotonic() >= deadline:
+                    free_bytes -= size_of(view)
+                if free_bytes < 0 or time.monotonic() >= deadline:
                     break
-        return {part.name: found[place] for place, part in places.items()}
+        return {part.name: found[partition] for partition, part in by_partition.items()}
 
     def _view(
         self, query: Query, topic: str, raw_key: bytes, record: bytes, running: Container[int]

@@ -21,7 +21,7 @@ class Backlog:
     Args:
         submits: Receives each count.
         others: Knows the other nodes' handlers.
-        own: This node's handlers.
+        local_handlers: This node's handlers.
         limits: The operators' limits and pauses.
         lane_for: Returns the current lane of a handler and kind.
         partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
@@ -32,30 +32,30 @@ class Backlog:
         submits: Submits,
         others: OtherNodes,
         *,
-        own: Collection[str],
+        local_handlers: Collection[str],
         limits: LimitsInForce,
         lane_for: Callable[[str, str], str],
         partition_count: Callable[[], int],
     ) -> None:
         self._submits, self._limits, self._lane_for, self._partition_count = submits, limits, lane_for, partition_count
         self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
-        self._counter = BacklogCounter(lane_for, lambda name: name in own or others.directory().has(name))
+        self._counter = BacklogCounter(lane_for, lambda name: name in local_handlers or others.directory().has(name))
         self._delayed, self._delayed_ms = 0, 0  # kept during a change of leader
 
-    def count(self, news: Sequence[NodeNews]) -> None:
-        """Count the backlog in the news of all nodes, including this one, newest first."""
+    def count(self, statuses: Sequence[NodeNews]) -> None:
+        """Count the backlog in the statuses of all nodes, including this one, newest first."""
         now_ms = int(time.time() * 1000)
-        if (delayed := next((one.delayed for one in news if one.delayed is not None), None)) is not None:
+        if (delayed := next((one.delayed for one in statuses if one.delayed is not None), None)) is not None:
             self._delayed, self._delayed_ms = delayed, now_ms
-        seen = self._counter.count(
-            [NodeLoad(one.index, one.lanes, one.run_s) for one in news],
+        backlog = self._counter.count(
+            [NodeLoad(one.index, one.lanes, one.run_s) for one in statuses],
             partitions=self._partition_count(),
             paused=self._limits.rules().paused,
             delayed=self._delayed,
             now_ms=now_ms,
         )
-        self._submits.backlog_seen(replace(seen, complete_ms=min(seen.complete_ms, self._delayed_ms)))
-        self._latest = seen, news
+        self._submits.update_backlog(replace(backlog, complete_ms=min(backlog.complete_ms, self._delayed_ms)))
+        self._latest = backlog, statuses
 
     def queues(self) -> QueuesView:
         return QueueCounter(*self._latest, self._limits.state(), self._lane_for, int(time.time() * 1000)).view()

@@ -53,27 +53,27 @@ class Stored(NamedTuple):
     Attributes:
         key: The key that is bound to the value.
         was_bound: Whether the value was already bound to another key.
-        is_again: Whether that binding was unconfirmed, so the record was stored again.
+        was_stored_again: Whether that binding was unconfirmed, so the record was stored again.
         error: Why the record was not stored. The caller should retry.
         is_full: Whether the error is that the task's order has reached a limit.
     """
 
     key: int
     was_bound: bool = False
-    is_again: bool = False
+    was_stored_again: bool = False
     error: str | None = None
     is_full: bool = False
 
 
 def store_bound(
-    keys: KeyService, producer: TaskProducer, wanted: Sequence[ToStore], *, timeout_s: float
+    keys: KeyService, producer: TaskProducer, tasks: Sequence[ToStore], *, timeout_s: float
 ) -> list[Stored]:
     """Enter records in the ledger, store and confirm them, and return their results in order.
 
     `producer` must use `acks=all`.
     """
     deadline = time.monotonic() + timeout_s
-    answers, unstored = _bind(keys, wanted, deadline)
+    answers, unstored = _bind(keys, tasks, deadline)
     failed = _propose(keys, append, _pairs(unstored), deadline)
     unstored = {key: one for key, one in unstored.items() if key not in failed}
     records = [(one.topic, encode_key(key), one.record) for key, one in unstored.items()]
@@ -89,20 +89,22 @@ def store_bound(
     return [one if one.error is not None else failed.get(one.key, one) for one in answers]
 
 
-def _bind(keys: KeyService, wanted: Sequence[ToStore], deadline: float) -> tuple[list[Stored], dict[int, ToStore]]:
+def _bind(keys: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[list[Stored], dict[int, ToStore]]:
     """Return each record's key, and by key the records to store. A value that is repeated in a call is stored once."""
     timeout_s = max(0.0, deadline - time.monotonic())
     binds = {
-        at: keys.bind_future(one.value, one.key, one.until_ms, timeout_s=timeout_s)
-        for at, one in enumerate(wanted)
+        index: keys.bind_future(one.value, one.key, one.until_ms, timeout_s=timeout_s)
+        for index, one in enumerate(tasks)
         if one.value
     }
-    bindings: dict[int, BindAnswer | Exception] = {at: _answer(future, deadline) for at, future in binds.items()}
+    bindings: dict[int, BindAnswer | Exception] = {
+        index: _result_or_error(future, deadline) for index, future in binds.items()
+    }
     answers: list[Stored] = []
     unstored: dict[int, ToStore] = {}
     failed_orders: dict[int, Exception] = {}
-    for at, one in enumerate(wanted):
-        bound = failed_orders.get(one.order) or bindings.get(at)
+    for index, one in enumerate(tasks):
+        bound = failed_orders.get(one.order) or bindings.get(index)
         if isinstance(bound, Exception):
             answers.append(Stored(one.key, error=f"task {one.key} was not stored: {bound}"))
             failed_orders |= {one.order: bound} if one.order else {}
@@ -128,9 +130,9 @@ def _propose(
         try:
             refused = keys.command(command(pairs[first : first + PAIRS_MAX]), timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
-            unsure = (key for _, key in pairs[first:])
+            unconfirmed = (key for _, key in pairs[first:])
             return failed | {
-                key: Stored(key, error=f"task {key} has no position in its order: {error}") for key in unsure
+                key: Stored(key, error=f"task {key} has no position in its order: {error}") for key in unconfirmed
             }
         failed |= {key: Stored(key, error=ORDER_IS_FULL, is_full=True) for key in refused}
     return failed
@@ -148,20 +150,20 @@ def store_confirmed(
     A record that stays unconfirmed is stored again by the next caller that finds it.
     """
     deadline = time.monotonic() + timeout_s
-    told = [(topic, encode_key(key), record) for key, (topic, record) in records.items()]
-    reasons = producer.produce_many(told, timeout_s=max(0.1, timeout_s))
-    missing = {key: reason for key, reason in zip(records, reasons, strict=True) if reason is not None}
-    _await_all([confirm_key(key) for key in records if key not in missing], deadline)
-    return missing
+    messages = [(topic, encode_key(key), record) for key, (topic, record) in records.items()]
+    reasons = producer.produce_many(messages, timeout_s=max(0.1, timeout_s))
+    errors = {key: reason for key, reason in zip(records, reasons, strict=True) if reason is not None}
+    _await_all([confirm_key(key) for key in records if key not in errors], deadline)
+    return errors
 
 
 def _await_all(confirmations: Sequence[Future[Any]], deadline: float) -> None:
     until = min(deadline, time.monotonic() + CONFIRM_S)
     for one in confirmations:
-        _answer(one, until)
+        _result_or_error(one, until)
 
 
-def _answer(future: Future[Any], deadline: float) -> Any:
+def _result_or_error(future: Future[Any], deadline: float) -> Any:
     """Return the result of a ledger call, or its error."""
     try:
         return future.result(max(0.0, deadline - time.monotonic()))

@@ -18,14 +18,14 @@ BLOCK_KEYS_MAX = 65_536
 
 
 class KeyBlocks:
-    """Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys."""
+    """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys."""
 
     def __init__(self, keys: KeyService) -> None:
         self._keys = keys
         self._lock = threading.Lock()
         self._free: deque[range] = deque()
-        self._next: Future[range] | None = None
-        self._block_keys = BLOCK_KEYS_MIN
+        self._prefetch: Future[range] | None = None
+        self._block_size = BLOCK_KEYS_MIN
 
     def draw(self, count: int, *, timeout_s: float) -> list[int]:
         """Return `count` new keys. Raises `ConsensusError` or `TimeoutError` if no block is reserved in time."""
@@ -42,21 +42,21 @@ class KeyBlocks:
                 drawn.extend(block[:taken])
                 if taken < len(block):
                     self._free.appendleft(block[taken:])
-            if self._next is None and sum(map(len, self._free)) < self._block_keys // 2:
-                self._next = self._keys.reserve_future(self._block_keys)
+            if self._prefetch is None and sum(map(len, self._free)) < self._block_size // 2:
+                self._prefetch = self._keys.reserve_future(self._block_size)
         finally:
             self._lock.release()
         return drawn
 
     def _refill(self, wanted: int, timeout_s: float) -> None:
-        ahead, self._next, deadline = self._next, None, time.monotonic() + timeout_s
-        if ahead is not None:
+        prefetch, self._prefetch, deadline = self._prefetch, None, time.monotonic() + timeout_s
+        if prefetch is not None:
             try:
-                self._free.append(ahead.result(timeout_s))
-                self._block_keys = min(self._block_keys * 2, BLOCK_KEYS_MAX)
+                self._free.append(prefetch.result(timeout_s))
+                self._block_size = min(self._block_size * 2, BLOCK_KEYS_MAX)
                 return
             except (ConsensusError, TimeoutError):
                 pass  # that block's keys may be skipped, but they are never reused
             timeout_s = max(0.0, deadline - time.monotonic())
-        self._block_keys = min(max(self._block_keys, wanted), BLOCK_KEYS_MAX)
-        self._free.append(self._keys.reserve(max(self._block_keys, wanted), timeout_s=timeout_s))
+        self._block_size = min(max(self._block_size, wanted), BLOCK_KEYS_MAX)
+        self._free.append(self._keys.reserve(max(self._block_size, wanted), timeout_s=timeout_s))

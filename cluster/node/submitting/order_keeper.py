@@ -1,4 +1,7 @@
-"""On the leader, proposes the upkeep of the order table (shell around `engine/tables/order_upkeep.py`)."""
+"""On the leader, periodically cleans up the ledger's table of tasks with an order key (shell).
+
+`engine/tables/order_upkeep.py` decides which commands to propose.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ class OrderKeeper:
         self._keys, self._table = keys, table
         self._term, self._upkeep = 0, OrderUpkeep(table, keys.executed)
 
-    def look(self) -> None:
-        """Call this about once a second. A lost command is proposed again by a later look."""
+    def propose(self) -> None:
+        """Propose the commands that are due. Call this about once a second; a lost command is proposed again."""
         if self._table.is_unused or not (raft := self._keys.statistics()).is_leader:
             return
         if raft.term != self._term:

@@ -59,14 +59,14 @@ from quorate.executor.encoding.payload import CallShape, call_shape
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0
 FULL_ORDER_S = 1.0  # after which to submit again if an order key has too many tasks
-_FUNCTION = attrgetter("handler", "module")
+_handler_and_module = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 
 
-class _Decided(NamedTuple):
-    """How tasks of one combination are stored.
+class _Route(NamedTuple):
+    """Where and how the tasks with one combination of handler, kind and options are stored.
 
-    `header` is for tasks without a tenant, expiry or order key, and is empty before the switch.
+    `header` is for tasks without a tenant, expiry or order key, and is empty until an upgrade has finished.
     """
 
     topic: str
@@ -83,7 +83,7 @@ class Submits:
         guarantee: The cluster's default guarantee.
         lane_for: Returns the current lane of a handler and kind.
         writes_task_log: Returns whether the cluster has switched to the task topic.
-        may_draw: Waits up to the given seconds until keys may be issued, and returns whether they may.
+        may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
         absent: Returns the handlers that this node's remote workers had before its restart.
     """
 
@@ -102,22 +102,22 @@ class Submits:
         directory: Callable[[], HandlerDirectory],
         rules: Callable[[], OperatorRules],
         writes_task_log: Callable[[], bool],
-        may_draw: Callable[[float], bool] = lambda _timeout_s: True,
+        may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
         absent: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self._prefix, self._keys = prefix, keys
         self._producer, self._prompt_producer, self._safe_producer = producer, prompt_producer, safe_producer
-        self._blocks, self._may_draw, self._absent = KeyBlocks(keys), may_draw, absent
+        self._blocks, self._may_issue_keys, self._absent = KeyBlocks(keys), may_issue_keys, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
         self._admission, self._writes_task_log = Admission(), writes_task_log
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
-        self._taken: Counter[str] = Counter()
+        self._stored_counts: Counter[str] = Counter()
 
-    def backlog_seen(self, seen: ClusterBacklog) -> None:
+    def update_backlog(self, backlog: ClusterBacklog) -> None:
         with self._lock:
-            self._admission.update(seen)
+            self._admission.update(backlog)
 
     def cluster_backlog(self) -> ClusterBacklog:
         """Return the latest count of the cluster's backlog."""
@@ -127,58 +127,58 @@ class Submits:
         with self._lock:
             return self._admission.backlog(lane)
 
-    def taken(self) -> Mapping[str, int]:
+    def stored_counts(self) -> Mapping[str, int]:
         """Return the number of tasks that this node has stored, by handler."""
         with self._lock:
-            return self._taken.copy()
+            return self._stored_counts.copy()
 
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
         """Store tasks, and return a result for each. Raises `Unavailable` if keys are needed without a quorum."""
         deadline = time.monotonic() + timeout_s
         tasks = self._renamed(tasks)
-        decided = self._decide(tasks)
+        routes = self._routes(tasks)
         is_behind = self._is_behind(tasks, timeout_s)
-        answers = [self._refusal(task, one, is_behind) for task, one in zip(tasks, decided, strict=True)]
-        wanted = sum(1 for task, no in zip(tasks, answers, strict=True) if no is None and not task.key)
-        fresh = iter(self._draw(wanted, max(0.0, deadline - time.monotonic())))
+        answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
+        keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
+        new_keys = iter(self._draw(keys_needed, max(0.0, deadline - time.monotonic())))
         now = time.time() * 1000
         records: list[tuple[str, bytes, bytes]] = []
-        places: list[int] = []
-        recorded: dict[int, ToStore] = {}
+        indexes: list[int] = []
+        via_ledger: dict[int, ToStore] = {}
         failed_orders: set[str] = set()
-        for place, (task, one) in enumerate(zip(tasks, decided, strict=True)):
-            if answers[place] is not None:
+        for index, (task, route) in enumerate(zip(tasks, routes, strict=True)):
+            if answers[index] is not None:
                 failed_orders.add(task.order_key)
                 continue
-            assert isinstance(one, _Decided), "else it was refused"
-            key = task.key or next(fresh)
+            assert isinstance(route, _Route), "else it was refused"
+            key = task.key or next(new_keys)
             if task.order_key and task.order_key in failed_orders:
-                answers[place] = behind_failure(key)
+                answers[index] = behind_failure(key)
                 continue
             try:
-                topic, value, due_ms = self._record(task, one, now)
+                topic, value, due_ms = self._record(task, route, now)
             except RecordError as error:
-                answers[place] = Submitted(key=key, error=str(error), code="too-large")
+                answers[index] = Submitted(key=key, error=str(error), code="too-large")
                 failed_orders.add(task.order_key)
                 continue
             if task.unique or task.order_key:
                 unique, until_ms = (
                     (UNIQUE_VALUE + task.unique, unique_until_ms(task, due_ms)) if task.unique else ("", 0)
                 )
-                recorded[place] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
+                via_ledger[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
                 continue
             records.append((topic, encode_key(key), value))
-            places.append(place)
-            answers[place] = Submitted(key=key)
+            indexes.append(index)
+            answers[index] = Submitted(key=key)
         left_s = max(0.1, deadline - time.monotonic())
         producer = self._prompt_producer if len(records) <= PROMPT_RECORDS_MAX else self._producer
-        for place, reason in zip(places, producer.produce_many(records, timeout_s=left_s), strict=True):
+        for index, reason in zip(indexes, producer.produce_many(records, timeout_s=left_s), strict=True):
             if reason is not None:
-                key = (answers[place] or tasks[place]).key
-                sentence = f"Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
-                answers[place] = Submitted(key=key, error=sentence, code="unavailable")
-        if recorded:
-            self._store_recorded(recorded, answers, max(0.1, deadline - time.monotonic()))
+                key = (answers[index] or tasks[index]).key
+                message = f"Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
+                answers[index] = Submitted(key=key, error=message, code="unavailable")
+        if via_ledger:
+            self._store_via_ledger(via_ledger, answers, max(0.1, deadline - time.monotonic()))
         answered = [answer for answer in answers if answer is not None]
         self._count(tasks, answered)
         return self._with_warnings(tasks, answered)
@@ -186,30 +186,31 @@ class Submits:
     def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
         warnings = {
             (handler, module): warning
-            for handler, module in set(map(_FUNCTION, tasks))
+            for handler, module in set(map(_handler_and_module, tasks))
             if module and (warning := other_function(handler, module, self._modules(handler)))
         }
         if not warnings:
             return answers
         return [
-            replace(one, warning=warnings.get(_FUNCTION(task), "")) for task, one in zip(tasks, answers, strict=True)
+            replace(one, warning=warnings.get(_handler_and_module(task), ""))
+            for task, one in zip(tasks, answers, strict=True)
         ]
 
     def _modules(self, handler: str) -> set[str]:
-        own = self._handlers.get(handler)
-        return {*self._directory().modules.get(handler, ()), *([] if own is None else [own.module])}
+        local = self._handlers.get(handler)
+        return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}
 
     def _count(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
         with self._lock:
             for task, answer in zip(tasks, answers, strict=True):
                 if answer.error is None and not answer.was_bound:
-                    self._taken[task.handler] += 1
+                    self._stored_counts[task.handler] += 1
 
     def reserve(self, count: int, *, timeout_s: float) -> range:
         if not 1 <= count <= RESERVE_KEYS_MAX:
             raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {RESERVE_KEYS_MAX}")
         try:
-            return self._keys.reserve(count, timeout_s=self._may_give_keys(timeout_s))
+            return self._keys.reserve(count, timeout_s=self._await_key_permission(timeout_s))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys: {error}") from error
 
@@ -236,13 +237,13 @@ class Submits:
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
         """Return the topic and record of a task that the caller stores itself, or the refusal."""
         [task] = self._renamed([task])
-        [decided] = self._decide([task])
-        refusal = self._refusal(task, decided, self._is_behind([task], BARRIER_S))
+        [route] = self._routes([task])
+        refusal = self._refusal(task, route, self._is_behind([task], BARRIER_S))
         if refusal is not None:
             return refusal
-        assert isinstance(decided, _Decided), "else it was refused"
+        assert isinstance(route, _Route), "else it was refused"
         try:
-            return self._record(task, decided, time.time() * 1000)[:2]
+            return self._record(task, route, time.time() * 1000)[:2]
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
@@ -250,41 +251,45 @@ class Submits:
         """Return `count` new keys. Raises `Unavailable`."""
         return self._draw(count, timeout_s)
 
-    def _record(self, task: NewTask, decided: _Decided, now: float) -> tuple[str, bytes, int]:
+    def _record(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
         """Return the topic, record and due time (`now` unless delayed) in Unix milliseconds. Raises `RecordError`."""
         due_ms, expires_ms = times_of(task, now)
-        header = decided.header
+        header = route.header
         with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
-        value = encode_new_task(task, decided.options, int(now), expires_ms, with_tenant=with_tenant)
+        value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=with_tenant)
         if due_ms is None:
             if header and (task.tenant or expires_ms or task.order_key):
                 variant = tenant_digest(task.tenant), bool(expires_ms), None, bool(task.order_key)
-                header = header_of(QueueId(*decided.queue[:4], *variant))
-            return decided.topic, header + value, int(now)
+                header = header_of(QueueId(*route.queue[:4], *variant))
+            return route.topic, header + value, int(now)
         queue = DUE if task.when_due == WhenDue.RUN else task.priority
         topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
         return topic, encode_delayed(Delayed(due_ms, queue, value)), due_ms
 
-    def _store_recorded(self, wanted: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float) -> None:
-        stored = store_bound(self._keys, self._safe_producer, list(wanted.values()), timeout_s=timeout_s)
-        for (place, asked), one in zip(wanted.items(), stored, strict=True):
+    def _store_via_ledger(
+        self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
+    ) -> None:
+        stored = store_bound(self._keys, self._safe_producer, list(records.values()), timeout_s=timeout_s)
+        for (index, request), one in zip(records.items(), stored, strict=True):
             if one.is_full:
-                answers[place] = Submitted(
-                    key=asked.key, error=one.error, code="resource-exhausted", retry_after_s=FULL_ORDER_S
+                answers[index] = Submitted(
+                    key=request.key, error=one.error, code="resource-exhausted", retry_after_s=FULL_ORDER_S
                 )
             elif one.error is not None:  # report the caller's own key, with which it may retry on any node
-                answers[place] = Submitted(key=asked.key, error=one.error, code="unavailable")
+                answers[index] = Submitted(key=request.key, error=one.error, code="unavailable")
             else:
-                answers[place] = Submitted(key=one.key, was_bound=one.was_bound)
-        good = [one for asked, one in zip(wanted.values(), stored, strict=True) if asked.value and one.error is None]
+                answers[index] = Submitted(key=one.key, was_bound=one.was_bound)
+        unique_results = [
+            one for request, one in zip(records.values(), stored, strict=True) if request.value and one.error is None
+        ]
         with self._lock:
-            self.counters["unique_bound"] += sum(not one.was_bound for one in good)
-            self.counters["unique_met"] += sum(one.was_bound for one in good)
-            self.counters["unique_stored_again"] += sum(one.is_again for one in good)
+            self.counters["unique_bound"] += sum(not one.was_bound for one in unique_results)
+            self.counters["unique_met"] += sum(one.was_bound for one in unique_results)
+            self.counters["unique_stored_again"] += sum(one.was_stored_again for one in unique_results)
 
-    def _decide(self, tasks: Sequence[NewTask]) -> list[_Decided | Submitted]:
-        """Return for each task what was decided for its combination of handler, kind and options."""
-        sorts = [
+    def _routes(self, tasks: Sequence[NewTask]) -> list[_Route | Submitted]:
+        """Return each task's route or refusal, computed once per combination of handler, kind and options."""
+        combinations = [
             (
                 task.handler,
                 task.kind,
@@ -296,32 +301,32 @@ class Submits:
             )
             for task in tasks
         ]
-        counts = {sorts[0]: 1} if len(sorts) == 1 else Counter(sorts)
-        decided = {sort: self._decide_sort(*sort, count) for sort, count in counts.items()}
-        return [decided[sort] for sort in sorts]
+        counts = {combinations[0]: 1} if len(combinations) == 1 else Counter(combinations)
+        routes = {combination: self._route(*combination, count) for combination, count in counts.items()}
+        return [routes[combination] for combination in combinations]
 
-    def _decide_sort(
+    def _route(
         self,
         handler: str,
         kind: str,
         priority: str,
-        wanted: str,
+        guarantee: str,
         is_delayed: bool,
         call: CallShape | None,
         unsure: tuple[str, ...],
         count: int,
-    ) -> _Decided | Submitted:
+    ) -> _Route | Submitted:
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
             return refused
         try:
-            options = guarantee_options(self._handlers.get(handler), self._guarantee, wanted)
+            options = guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
         except Refused as error:
             return Submitted(key=0, error=str(error), code="invalid")
         kind = kind[:KIND_CHARACTERS_MAX]  # a longer one is refused when its envelope is encoded
         queue = QueueId(handler, kind, priority, str(self._lane_for(handler, kind)))
         refused = None if is_delayed else self._admit(queue, count)
-        return refused or _Decided(*self._destination(queue), queue, options)
+        return refused or _Route(*self._destination(queue), queue, options)
 
     def _admit(self, queue: QueueId, count: int) -> Submitted | None:
         with self._lock:
@@ -354,15 +359,15 @@ class Submits:
         return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
-        own = self._handlers.get(handler)
-        versions = {*self._directory().parameters(handler), *([] if own is None else [own.parameters])}
+        local = self._handlers.get(handler)
+        versions = {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
         reason = refuse_call(handler, versions, call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
 
-    def _refusal(self, task: NewTask, decided: _Decided | Submitted, is_behind: bool) -> Submitted | None:
-        if isinstance(decided, Submitted):
-            return Submitted(key=task.key, error=decided.error, code=decided.code, retry_after_s=decided.retry_after_s)
-        if task.order_key and not decided.header:
+    def _refusal(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
+        if isinstance(route, Submitted):
+            return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
+        if task.order_key and not route.header:
             error = "order_key is not available until all nodes are upgraded to version 0.3"
             return Submitted(key=task.key, error=error, code="invalid")
         refused = refuse_options(task, time.time() * 1000)
@@ -382,7 +387,7 @@ class Submits:
         if count == 0:
             return []
         deadline = time.monotonic() + timeout_s
-        if not self._may_draw(timeout_s):
+        if not self._may_issue_keys(timeout_s):
             raise Unavailable(
                 "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
             )
@@ -391,9 +396,9 @@ class Submits:
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 
-    def _may_give_keys(self, timeout_s: float) -> float:
+    def _await_key_permission(self, timeout_s: float) -> float:
         """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""
         deadline = time.monotonic() + timeout_s
-        if not self._may_draw(timeout_s):
+        if not self._may_issue_keys(timeout_s):
             raise TimeoutError("a quorum has not yet confirmed that this cluster owns the Kafka topics")
         return max(0.0, deadline - time.monotonic())

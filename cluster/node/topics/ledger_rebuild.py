@@ -31,7 +31,7 @@ from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.log.topics import dead_topic, history_topic, keyed_topics, results_topic
 from quorate.consensus import KeyService, Outcome
 
-ASK_S = 8.0
+KAFKA_TIMEOUT_S = 8.0
 RESERVE_KEYS = 1 << 20
 MARK_KEYS = 4096
 RANGES_MAX = 2000  # of queued keys, in an owner record
@@ -53,7 +53,7 @@ class LedgerRebuild:
         """Return the highest key that Kafka knows of, or 0. This reads all topics."""
         in_history = max((block.key_max for block in self._history()), default=0)
         topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
-        return max(in_history, newest_key(self._kafka, topics, timeout_s=ASK_S))
+        return max(in_history, newest_key(self._kafka, topics, timeout_s=KAFKA_TIMEOUT_S))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
         """Skip all old keys, and mark those whose outcome Kafka knows. `unique_since_ms` is as in `Owner`."""
@@ -78,8 +78,8 @@ class LedgerRebuild:
                 ended[Outcome(run.state)].add(run.key)
         for outcome, keys in ended.items():
             old = (key for key in keys if 0 < key < below)
-            while some := list(islice(old, MARK_KEYS)):
-                self._keys.execute(some, outcome=outcome)
+            while batch := list(islice(old, MARK_KEYS)):
+                self._keys.execute(batch, outcome=outcome)
             queued -= keys
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in ended.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
@@ -87,7 +87,7 @@ class LedgerRebuild:
 
     def _queued(self) -> BitMap64:
         """Return the keys of all records that the owners of the partitions will read."""
-        with OpenRecords.of_cluster(self._kafka, self._prefix, ASK_S, delayed=True) as records:
+        with OpenRecords.of_cluster(self._kafka, self._prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
             return BitMap64(_keys_of(key for batch in records.read() for key, _ in batch))
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
@@ -102,8 +102,8 @@ class LedgerRebuild:
                 yield decode_block(record.value)
 
     def _records(self, topic: str) -> Iterator[StoredRecord]:
-        with TopicSlice(self._kafka, topic, timeout_s=ASK_S) as whole:
-            yield from whole.records("")
+        with TopicSlice(self._kafka, topic, timeout_s=KAFKA_TIMEOUT_S) as reader:
+            yield from reader.records("")
 
 
 def _keys_of(raw_keys: Iterable[bytes | None]) -> Iterator[int]:

@@ -1,4 +1,7 @@
-"""Predicts whether a node that is not running would be refused its topics. It changes nothing (shell)."""
+"""Predicts whether a node would refuse to start because its Kafka topics belong to another cluster (shell).
+
+This is the read-only version of the check in `topics_owner.py`, for a node that is not running.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from pathlib import Path
 from quorate.cluster.engine.members.takeover import why_no_takeover
 from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
-from quorate.cluster.node.topics.topics_owner import IDENTITY, has_given_keys, host_of
+from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_of
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import ConsensusError, StoredLedger
 
@@ -15,14 +18,14 @@ from quorate.consensus import ConsensusError, StoredLedger
 def why_refused(settings: NodeSettings) -> str:
     """Return the error that the node would exit with, or "" if none is certain. Raises `Unavailable`."""
     topic = TopicOwner(settings.kafka_access, settings.prefix)
-    owner, ledger = topic.read(create=False), _stored(settings.data_dir / "ledger")
+    owner, ledger = topic.read(create=False), _stored_ledger(settings.data_dir / "ledger")
     members = {settings.listen, *settings.peers} if ledger is None else set(ledger.members)
     if ledger is None:
         # A node with an empty directory may get the owner's ledger from its peers.
         if len(members) > 1 and (owner is None or not owner.nodes or not members.isdisjoint(owner.nodes)):
             return ""
     elif owner is None:
-        if has_given_keys(ledger.high_water):
+        if has_issued_keys(ledger.high_water):
             return ""
     elif (identity := ledger.binding(IDENTITY)) is not None and f"{identity.until_ms:x}" == owner.cluster:
         return ""
@@ -31,7 +34,7 @@ def why_refused(settings: NodeSettings) -> str:
     return why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
 
 
-def _stored(directory: Path) -> StoredLedger | None:
+def _stored_ledger(directory: Path) -> StoredLedger | None:
     try:
         return StoredLedger(directory, new_tables())
     except ConsensusError:

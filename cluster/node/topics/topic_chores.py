@@ -19,14 +19,17 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
-LOOK_EVERY_S = 1.0
+POLL_S = 1.0
 STOP_S = 5.0
 
 _log = logging.getLogger(__name__)
 
 
 class TopicChores:
-    """`delayed` is the number of records in the delay tiers, or None unless this node leads and Kafka responds."""
+    """The `topic-chores` thread.
+
+    `delayed` is the number of records in the delay tiers, or None unless this node leads and Kafka responds.
+    """
 
     def __init__(
         self,
@@ -49,28 +52,28 @@ class TopicChores:
         adjust_topics(self._settings, lambda: len(self._keys.members()), self._thread.stopping)
         while not self._thread.stopping.is_set():
             if self._is_leader():
-                self._lead()
-            self._owner.look()
-            self._thread.stopping.wait(LOOK_EVERY_S)
+                self._run_as_leader()
+            self._owner.update()
+            self._thread.stopping.wait(POLL_S)
 
     def _is_leader(self) -> bool:
         return self._keys.leader() == self._settings.listen
 
-    def _lead(self) -> None:
+    def _run_as_leader(self) -> None:
         prefix = self._settings.prefix
         lag = LagReader(
             self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)), self._owner.monitor
         )
         try:
             while self._is_leader() and not self._thread.stopping.is_set():
-                self._owner.look()
+                self._owner.update()
                 try:
                     self.delayed = sum(lag.read().values())
                     self._settled.sweep()
                 except Unavailable as error:
                     self.delayed = None
                     _log.debug("backlog_unknown why=%s", error)
-                self._thread.stopping.wait(LOOK_EVERY_S)
+                self._thread.stopping.wait(POLL_S)
         finally:
             self.delayed = None
             lag.close()

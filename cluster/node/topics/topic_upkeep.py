@@ -20,7 +20,7 @@ from quorate.cluster.values.log.topics import history_topic, keyed_topics, owner
 from quorate.cluster.values.settings import NodeSettings
 
 HISTORY_S = 30 * 86_400.0  # older history is deleted even below the size limit
-AGAIN_S = 2.0
+RETRY_S = 2.0
 
 _log = logging.getLogger(__name__)
 
@@ -46,15 +46,15 @@ def adjust_topics(settings: NodeSettings, count_voters: Callable[[], int], stopp
         except Unavailable as error:
             _log.log(level, "topics_not_looked_at why=%s; the topics will be checked when Kafka responds", error)
             level = logging.DEBUG
-            stopping.wait(AGAIN_S)
+            stopping.wait(RETRY_S)
 
 
 def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
     kafka, prefix = settings.kafka_access, settings.prefix
-    copies = _repair(settings, dry_run=False)
+    replicas = _repair(settings, dry_run=False)
     if settings.history_mb:
         keep_bytes(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
-    if copies == 1 and settings.acks == "all":
+    if replicas == 1 and settings.acks == "all":
         _log.warning(
             "acks_all_of_one_copy: the topics have only one replica, so losing a broker loses tasks even with --acks all; "
             "see docs/operate/topics.md"

@@ -37,7 +37,7 @@ LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of
 OF_ONE_LIFE = (IDENTITY, LOST)
 IDENTITY_BITS = 61
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
-AGAIN_S = 0.2
+RETRY_S = 0.2
 STORE_S = 10.0
 
 _log = logging.getLogger(__name__)
@@ -48,18 +48,18 @@ def host_of(addresses: Collection[str]) -> str:
     return socket.gethostname() if any(map(is_loopback, addresses)) else ""
 
 
-def has_given_keys(high_water: int) -> bool:
+def has_issued_keys(high_water: int) -> bool:
     """Return whether a ledger has reserved keys for tasks. Its identity takes a few, but fewer than a block."""
     return high_water > BLOCK_KEYS_MIN
 
 
 class TopicsOwner:
-    """Settles the ownership of the topics, after which `look` keeps addresses and partition count current.
+    """Establishes the ownership of the topics, after which `update` keeps addresses and partition count current.
 
-    `confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
-    `begin(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
-    `is_ours` is set after that, and allows new keys. `loss` describes the last takeover, if there was one.
-    The heartbeat starts before `confirmed()` and outlasts `stop()`: call `leave()` when the node runs no more tasks.
+    `on_confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
+    `on_readable(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
+    `is_confirmed` is set after that, and allows new keys. `loss` describes the last takeover, if there was one.
+    The heartbeat starts before `on_confirmed()` and outlasts `stop()`: call `leave()` when the node runs no more tasks.
     """
 
     def __init__(
@@ -69,17 +69,17 @@ class TopicsOwner:
         orders: OrderTable,
         producer: TaskProducer,
         *,
-        confirmed: Callable[[], None],
-        begin: Callable[[int], None],
+        on_confirmed: Callable[[], None],
+        on_readable: Callable[[int], None],
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._keys, self._producer = settings, keys, producer
         self._topic = TopicOwner(settings.kafka_access, settings.prefix)
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, keys, orders)
-        self._confirmed, self._begin = confirmed, begin
-        self._is_recorded = True  # False: Kafka does not let this node use the owner topic
+        self._on_confirmed, self._on_readable = on_confirmed, on_readable
+        self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # as this node last saw them while it was the leader
-        self.is_ours = threading.Event()
+        self.is_confirmed = threading.Event()
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
@@ -90,19 +90,19 @@ class TopicsOwner:
         self.leave, self.monitor = self._heartbeat.stop, self._heartbeat.client
 
     def _run(self) -> None:
-        if not self._repeat(self._is_settled, AGAIN_S):
+        if not self._repeat(self._establish_ownership, RETRY_S):
             return
         self.is_rebuilding = False
         self._heartbeat.start()
-        self._confirmed()
-        if self._repeat(self._has_caught_up, AGAIN_S):
+        self._on_confirmed()
+        if self._repeat(self._has_caught_up, RETRY_S):
             bound = self._keys.binding(LOST)
-            self._begin(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
-            self.is_ours.set()
+            self._on_readable(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
+            self.is_confirmed.set()
 
-    def look(self) -> None:
+    def update(self) -> None:
         """On the leader, adapt the owner record and the task topic to the nodes. This may wait for Kafka."""
-        if self.is_ours.is_set() and not self._thread.stopping.is_set():
+        if self.is_confirmed.is_set() and not self._thread.stopping.is_set():
             try:
                 self._follow_membership()
             except (Unavailable, ConsensusError, TimeoutError) as error:
@@ -123,15 +123,15 @@ class TopicsOwner:
         self._keys.barrier()
         return True
 
-    def _is_settled(self) -> bool:
-        """Return whether the topics are this cluster's. False means to look again. Raises `ForeignTopics`."""
+    def _establish_ownership(self) -> bool:
+        """Return whether the topics are this cluster's. False means to try again. Raises `ForeignTopics`."""
         try:
             owner = self._topic.read()
         except SettingsError as error:
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._topic.topic, error)
-            self._is_recorded, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
+            self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
-        cluster = self._known() or self._identity()
+        cluster = self._local_identity() or self._agreed_identity()
         if owner is None and not self._has_foreign_tasks():
             self._write(cluster, self._settings.name, _now_ms(), None)
             owner = self._topic.read()
@@ -143,19 +143,19 @@ class TopicsOwner:
         self.loss, self._heartbeat.offset = owner.loss, owner.place + 1
         return True
 
-    def _known(self) -> str:
+    def _local_identity(self) -> str:
         """Return the cluster's identity as far as the local replica knows it, or ""."""
         bound = self._keys.binding(IDENTITY)
         return "" if bound is None else f"{bound.until_ms:x}"
 
-    def _identity(self) -> str:
+    def _agreed_identity(self) -> str:
         """Return the identity that a quorum has agreed on. The first node to ask chooses it."""
         self._keys.barrier()
-        if not self._known():
+        if not self._local_identity():
             [key] = self._keys.reserve(1)
             until_ms = 1 << IDENTITY_BITS | secrets.randbits(IDENTITY_BITS)  # never expires, and differs by cluster
             self._keys.confirm(IDENTITY, self._keys.bind(IDENTITY, key, until_ms).key)
-        return self._known()
+        return self._local_identity()
 
     def _has_foreign_tasks(self) -> bool:
         """Return whether topics without an owner record were used with another ledger.
@@ -169,7 +169,7 @@ class TopicsOwner:
         self._keys.barrier()
         if self._keys.statistics().executed_count:
             return False
-        if not has_given_keys(self._keys.high_water()):
+        if not has_issued_keys(self._keys.high_water()):
             return True
         newest = self._rebuild.newest_key()
         self._keys.barrier()
@@ -198,7 +198,7 @@ class TopicsOwner:
         self._write(cluster, settings.name, loss.at_ms, owner, loss)
 
     def _follow_membership(self) -> None:
-        if self._is_recorded:
+        if self._may_use_owner_topic:
             self._record_nodes()
         # A replacement adds one voter for a while, and Kafka could never remove partitions that were added for it.
         topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members()) - 1
@@ -212,7 +212,7 @@ class TopicsOwner:
         if self._keys.leader() != self._settings.listen:
             self._recorded_nodes = []
         elif nodes != self._recorded_nodes:
-            cluster, owner = self._known(), self._topic.read(create=False)
+            cluster, owner = self._local_identity(), self._topic.read(create=False)
             if owner is not None and owner.cluster != cluster:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
@@ -221,10 +221,12 @@ class TopicsOwner:
             else:
                 self._write(cluster, owner.node, owner.at_ms, owner)
 
-    def _write(self, cluster: str, node: str, at_ms: int, after: Owner | None, loss: LedgerLoss | None = None) -> None:
+    def _write(
+        self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
+    ) -> None:
         """Append an owner record. Only reading the topic again shows whether it counts."""
-        place, host = NOBODY if after is None else after.place, host_of(self._keys.members())
-        record = encode_owner(cluster, node, at_ms, place, nodes=self._keys.nodes(), host=host, loss=loss)
+        offset, host = NOBODY if previous is None else previous.place, host_of(self._keys.members())
+        record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
         self._producer.send(self._topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)
         is_answered.wait(STORE_S)

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.unit
 
 def test_each_failure_is_a_line(caplog: pytest.LogCaptureFixture) -> None:
     failures = FailureLog()
-    failures.again("mail", 7, 1, 2.5, "ValueError: no\nTraceback ..")
+    failures.retrying("mail", 7, 1, 2.5, "ValueError: no\nTraceback ..")
     failures.died("mail", 8, 3, "ValueError: still no")
     lines = logging.Formatter("%(levelname)s %(task)s %(message)s")
     assert [lines.format(one) for one in caplog.records] == [
