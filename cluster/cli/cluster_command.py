@@ -8,32 +8,38 @@ from inspect import Parameter, Signature, signature
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, one_sentence
+from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, reporting_errors
 from quorate.cluster.client.call_parts import KEYS_BLOCK
 
 Command = Callable[..., None]
-WHERE = (("api", ApiOption), ("directory", DirOption))
+CLUSTER_OPTIONS = (("api", ApiOption), ("directory", DirOption))
 
 
-def asks(command: Command) -> Command:
+def with_client(command: Command) -> Command:
     """Turn `command(client, ...)` into a command with the options --api and --dir."""
-    return asks_with(KEYS_BLOCK)(command)
+    return with_client_reserving(KEYS_BLOCK)(command)
 
 
-def asks_with(keys_block: int) -> Callable[[Command], Command]:
-    """Like `asks`, with a client that reserves `keys_block` keys at a time."""
-    return partial(_asking, keys_block)
+def with_client_reserving(keys_block: int) -> Callable[[Command], Command]:
+    """Like `with_client`, with a client that reserves `keys_block` keys at a time."""
+    return partial(_add_client, keys_block)
 
 
-def _asking(keys_block: int, command: Command) -> Command:
+def _add_client(keys_block: int, command: Command) -> Command:
     @wraps(command)
-    def asking(*, api: str | None, directory: Path | None, **given: Any) -> None:
-        with one_sentence(), client_for(api, directory, keys_block=keys_block) as client:
-            command(client, **given)
+    def wrapper(*, api: str | None, directory: Path | None, **options: Any) -> None:
+        with reporting_errors(), client_for(api, directory, keys_block=keys_block) as client:
+            command(client, **options)
 
-    own = [one.replace(kind=Parameter.KEYWORD_ONLY) for one in signature(command, eval_str=True).parameters.values()]
-    where = [Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=kind) for name, kind in WHERE]
-    del asking.__wrapped__  # otherwise Typer would read the wrapped function's type hints
-    asking.__annotations__ = {}
-    asking.__signature__ = Signature([*own[1:], *where])  # type: ignore[attr-defined]
-    return asking
+    parameters = [
+        parameter.replace(kind=Parameter.KEYWORD_ONLY)
+        for parameter in signature(command, eval_str=True).parameters.values()
+    ]
+    cluster_parameters = [
+        Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=annotation)
+        for name, annotation in CLUSTER_OPTIONS
+    ]
+    del wrapper.__wrapped__  # otherwise Typer would read the wrapped function's type hints
+    wrapper.__annotations__ = {}
+    wrapper.__signature__ = Signature([*parameters[1:], *cluster_parameters])  # type: ignore[attr-defined]
+    return wrapper

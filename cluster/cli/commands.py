@@ -54,9 +54,9 @@ def _load(name: str, package: str, panel: str) -> Any:
         found.info.name = name
         command: Any = get_group(found)
     else:
-        alone = typer.Typer(add_completion=False)
-        alone.command(name)(found)
-        command = get_command(alone)
+        single = typer.Typer(add_completion=False)
+        single.command(name)(found)
+        command = get_command(single)
     command.rich_help_panel = panel
     _unwrap_help(command)
     return command
@@ -70,6 +70,6 @@ def _unwrap_help(command: Any) -> None:
 
 
 class CommandGroup(TyperGroup):
-    def __init__(self, **given: Any) -> None:
-        super().__init__(**given)
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
         self.commands = Commands()  # type: ignore[assignment]  # nothing is added to it

@@ -23,44 +23,44 @@ def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[
 
     def derive(command: Callable[..., None]) -> Callable[..., None]:
         hints = get_type_hints(settings)
-        shown = [one for one in fields(settings) if "help" in one.metadata]
-        own = list(signature(command, eval_str=True).parameters.values())[1:]
+        option_fields = [field for field in fields(settings) if "help" in field.metadata]
+        parameters = list(signature(command, eval_str=True).parameters.values())[1:]
 
         @wraps(command)
-        def derived(**given: Any) -> None:
-            values = {one.name: _value(one, given.pop(one.name)) for one in shown}
-            command(settings(**values), **given)
+        def derived(**options: Any) -> None:
+            values = {field.name: _value(field, options.pop(field.name)) for field in option_fields}
+            command(settings(**values), **options)
 
         del derived.__wrapped__  # otherwise Typer would read the wrapped function's type hints
         derived.__annotations__ = {}
         derived.__signature__ = Signature(  # type: ignore[attr-defined]
-            [*_parameters(shown, hints), *(one.replace(kind=Parameter.KEYWORD_ONLY) for one in own)]
+            [*_parameters(option_fields, hints), *(param.replace(kind=Parameter.KEYWORD_ONLY) for param in parameters)]
         )
         return derived
 
     return derive
 
 
-def _parameters(shown: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Parameter]:
-    for one in shown:
-        hint, default = hints[one.name], one.default
+def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Parameter]:
+    for field in option_fields:
+        hint, default = hints[field.name], field.default
         if isinstance(default, tuple):
             hint, default = str, ",".join(default)
-        flag = f"--{one.name.replace('_', '-')}"
-        variable, help = one.metadata.get("env", f"QUORATE_{one.name.upper()}"), one.metadata["help"]
-        make_option: Callable[..., Any] = duration_option if one.name.endswith("_s") else typer.Option
+        flag = f"--{field.name.replace('_', '-')}"
+        variable, help = field.metadata.get("env", f"QUORATE_{field.name.upper()}"), field.metadata["help"]
+        make_option: Callable[..., Any] = duration_option if field.name.endswith("_s") else typer.Option
         option = make_option(flag, envvar=variable, help=help)
         yield Parameter(
-            one.name,
+            field.name,
             Parameter.KEYWORD_ONLY,
             default=Parameter.empty if default is MISSING else default,
             annotation=Annotated[hint, option],
         )
 
 
-def _value(one: Field[Any], given: Any) -> Any:
-    if not isinstance(one.default, tuple):
-        return given
-    if one.metadata.get("are_words"):
-        return tuple(shlex.split(given))
-    return tuple(part.strip() for part in given.split(",") if part.strip())
+def _value(field: Field[Any], value: Any) -> Any:
+    if not isinstance(field.default, tuple):
+        return value
+    if field.metadata.get("are_words"):
+        return tuple(shlex.split(value))
+    return tuple(part.strip() for part in value.split(",") if part.strip())

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import sys
 
-from quorate.cluster.cli.first_process import divide_duties
+from quorate.cluster.cli.first_process import fork_if_pid_1
 
 
 def main() -> None:
-    divide_duties()
+    fork_if_pid_1()
     try:
         from quorate.cluster.cli.main import app
     except KeyboardInterrupt:

@@ -11,33 +11,33 @@ import signal
 import sys
 from types import FrameType
 
-PASSED_ON = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+FORWARDED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
 
-def divide_duties() -> None:
+def fork_if_pid_1() -> None:
     """Fork if this is PID 1, and return only in the process that runs the command. Call it before starting threads."""
     if os.getpid() != 1:
         return
-    command: int = 0
-    early: list[int] = []
+    child_pid: int = 0
+    pending_signals: list[int] = []
 
-    def pass_on(number: int, frame: FrameType | None) -> None:
-        if command:
-            os.kill(command, number)
+    def forward(signum: int, frame: FrameType | None) -> None:
+        if child_pid:
+            os.kill(child_pid, signum)
         else:
-            early.append(number)
+            pending_signals.append(signum)
 
-    before = {int(number): signal.signal(number, pass_on) for number in PASSED_ON}
-    command = os.fork()
-    if command == 0:
-        for each, handler in before.items():
-            signal.signal(each, handler)
-        for each in early:
-            os.kill(os.getpid(), each)
+    previous_handlers = {int(signum): signal.signal(signum, forward) for signum in FORWARDED_SIGNALS}
+    child_pid = os.fork()
+    if child_pid == 0:
+        for signum, handler in previous_handlers.items():
+            signal.signal(signum, handler)
+        for signum in pending_signals:
+            os.kill(os.getpid(), signum)
         return
     while True:
         pid, status = os.wait()
-        if pid == command:
+        if pid == child_pid:
             code = os.waitstatus_to_exitcode(status)
             sys.stdout.flush()
             os._exit(code if code >= 0 else 128 - code)

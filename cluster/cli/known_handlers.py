@@ -19,7 +19,7 @@ def complete_handler(context: typer.Context, incomplete: str) -> list[str]:
     api, directory = context.params.get("api"), context.params.get("directory")
     try:
         with client_for(api, None if directory is None else Path(directory)) as client:
-            return [name for name in sorted(_known(client)) if name.startswith(incomplete)]
+            return [name for name in sorted(_deployed_handlers(client)) if name.startswith(incomplete)]
     except QuorateError:
         return []
 
@@ -35,10 +35,10 @@ HandlerOption = Annotated[
 
 def warn_if_unknown(client: Client, name: str) -> None:
     """Warn about a possible typo. An unknown handler is not an error, as it may be deployed later or be removed."""
-    known = _known(client)
+    known = _deployed_handlers(client)
     if name not in known:
         echo(no_handler(name, known, "now"), err=True)
 
 
-def _known(client: Client) -> set[str]:
+def _deployed_handlers(client: Client) -> set[str]:
     return {handler for view in client.nodes() for handler in view.handlers}

@@ -16,6 +16,6 @@ LogOption = Annotated[
 
 
 def log_to_stderr(form: LogForm) -> None:
-    lines = logging.StreamHandler()
-    lines.setFormatter(lines_of(form))
-    logging.basicConfig(level=logging.INFO, handlers=[lines])
+    handler = logging.StreamHandler()
+    handler.setFormatter(lines_of(form))
+    logging.basicConfig(level=logging.INFO, handlers=[handler])

@@ -17,8 +17,8 @@ app = typer.Typer(
 )
 
 
-def _say_version(is_asked: bool) -> None:
-    if is_asked:
+def _print_version(is_requested: bool) -> None:
+    if is_requested:
         from quorate.cluster.cli.terminal import echo
         from quorate.cluster.cli.versions import versions
 
@@ -32,7 +32,7 @@ def main(
         bool,
         typer.Option(
             "--version",
-            callback=_say_version,
+            callback=_print_version,
             is_eager=True,
             help="Show the versions of Quorate and its main dependencies.",
         ),

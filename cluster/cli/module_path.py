@@ -6,7 +6,7 @@ import os
 import sys
 
 
-def look_here_too() -> None:
+def add_cwd_to_path() -> None:
     """Add the working directory to the import path, last so that it cannot shadow a library.
 
     Commands that run no handlers must not call this, because they may be started in a directory with untrusted files.

@@ -32,11 +32,11 @@ NO_NODE = "no node is responding: check the addresses, or start a local cluster 
 def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) -> Any:
     """Return an option that takes a duration, such as `5m`, and yields seconds."""
 
-    def parse(given: str | float) -> float:
-        with one_sentence():
-            value_s = parse_duration(str(given), flag)
+    def parse(text: str | float) -> float:
+        with reporting_errors():
+            value_s = parse_duration(str(text), flag)
             if value_s < least_s:
-                raise Refused(f"{flag} is {given}: use at least {least_s:g} s")
+                raise Refused(f"{flag} is {text}: use at least {least_s:g} s")
             return value_s
 
     return typer.Option(flag, parser=parse, metavar="DURATION", help=help, **more)
@@ -45,9 +45,9 @@ def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) 
 def key_argument(help: str) -> Any:
     """Return an argument that takes task keys, as numbers or in the UUID form of Celery's task IDs."""
 
-    def key(given: str) -> int:
-        if (found := parse_key(str(given))) is None:
-            raise typer.BadParameter(f"{str(given)[:40]!r} is not a task key: keys are positive integers")
+    def key(text: str) -> int:
+        if (found := parse_key(str(text))) is None:
+            raise typer.BadParameter(f"{str(text)[:40]!r} is not a task key: keys are positive integers")
         return found
 
     return typer.Argument(parser=key, metavar="KEY", help=help, show_default=False)
@@ -65,28 +65,28 @@ TimeoutOption = Annotated[float, duration_option("--timeout", "How long to wait,
 WhoOption = Annotated[str | None, typer.Option("--who", help="Name to record for this change. Default: USER@HOST.")]
 KeyArgument = Annotated[int, key_argument("Key of the task.")]
 KeysArgument = Annotated[list[int], key_argument("Keys of the tasks.")]
-SomeKeysArgument = Annotated[list[int] | None, key_argument("Keys of the tasks.")]
+OptionalKeysArgument = Annotated[list[int] | None, key_argument("Keys of the tasks.")]
 YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")]
 
 
 @contextmanager
-def one_sentence() -> Generator[None, None, None]:
+def reporting_errors() -> Generator[None, None, None]:
     """Turn Quorate's errors into a one-line message and an exit status. Others are bugs and keep their traceback."""
     try:
         yield
     except (Exhausted, Unavailable, WaitTimeout) as error:
-        raise ending(str(error), EXIT_UNAVAILABLE) from None
+        raise error_exit(str(error), EXIT_UNAVAILABLE) from None
     except (Refused, SettingsError) as error:
-        raise ending(str(error), EXIT_REFUSED) from None
+        raise error_exit(str(error), EXIT_REFUSED) from None
     except QuorateError as error:
-        raise ending(str(error), EXIT_FAILED) from None
+        raise error_exit(str(error), EXIT_FAILED) from None
     except KeyboardInterrupt:
-        raise ending("interrupted", EXIT_FAILED) from None
+        raise error_exit("interrupted", EXIT_FAILED) from None
 
 
-def ending(sentence: str, code: int) -> typer.Exit:
-    """Print the first line of `sentence` to stderr, and return the exception for the caller to raise."""
-    first_line = next(iter(sentence.strip().splitlines()), "")  # a dead task's error includes its traceback
+def error_exit(message: str, code: int) -> typer.Exit:
+    """Print the first line of `message` to stderr, and return the exception for the caller to raise."""
+    first_line = next(iter(message.strip().splitlines()), "")  # a dead task's error includes its traceback
     echo(f"quorate: {first_line}", err=True)
     return typer.Exit(code)
 
@@ -111,6 +111,6 @@ def seconds(value_s: float) -> str:
     return f"{value_s * 1e6:.3g} µs"
 
 
-def moment(at_ms: int) -> str:
+def local_time(at_ms: int) -> str:
     """Format a Unix time in milliseconds as local time."""
     return f"{datetime.fromtimestamp(at_ms / 1000):%Y-%m-%d %H:%M:%S}"

@@ -5,11 +5,11 @@ from __future__ import annotations
 import platform
 from importlib.metadata import PackageNotFoundError, version
 
-PARTS = ("pysyncobj", "confluent-kafka", "grpcio", "protobuf")
+DEPENDENCIES = ("pysyncobj", "confluent-kafka", "grpcio", "protobuf")
 
 
 def versions() -> str:
-    parts = [f"{part} {_version(part)}" for part in PARTS]
+    parts = [f"{package} {_version(package)}" for package in DEPENDENCIES]
     return f"quorate {_version('quorate')} (Python {platform.python_version()}, {', '.join(parts)})"
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, ending
+from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, error_exit
 from quorate.cluster.cli.terminal import echo, print_json
 
 FolderOption = Annotated[
@@ -27,11 +27,13 @@ def ca(directory: FolderOption, overwrite: OverwriteOption = False, json_output:
     from quorate.consensus import CertificateError, make_authority  # imported late so that other commands start faster
 
     try:
-        made = make_authority(directory, overwrite=overwrite)
+        issued = make_authority(directory, overwrite=overwrite)
     except CertificateError as error:
-        raise ending(str(error), EXIT_REFUSED) from None
-    _say(
-        made, json_output, f"do not copy {made.key} to the nodes; next: quorate certs node HOST:PORT --dir {directory}"
+        raise error_exit(str(error), EXIT_REFUSED) from None
+    _print_certificate(
+        issued,
+        json_output,
+        f"do not copy {issued.key} to the nodes; next: quorate certs node HOST:PORT --dir {directory}",
     )
 
 
@@ -55,10 +57,10 @@ def node(
     from quorate.consensus import CertificateError, make_node_certificate
 
     try:
-        made = make_node_certificate(directory, address, hosts=hosts or (), overwrite=overwrite)
+        issued = make_node_certificate(directory, address, hosts=hosts or (), overwrite=overwrite)
     except CertificateError as error:
-        raise ending(str(error), EXIT_REFUSED) from None
-    _say(made, json_output, f"copy both files and {directory / 'ca.crt'} into the node's --tls-dir")
+        raise error_exit(str(error), EXIT_REFUSED) from None
+    _print_certificate(issued, json_output, f"copy both files and {directory / 'ca.crt'} into the node's --tls-dir")
 
 
 @certs.command()
@@ -72,27 +74,27 @@ def worker(
     from quorate.consensus import CertificateError, make_worker_certificate
 
     try:
-        made = make_worker_certificate(directory, name, overwrite=overwrite)
+        issued = make_worker_certificate(directory, name, overwrite=overwrite)
     except CertificateError as error:
-        raise ending(str(error), EXIT_REFUSED) from None
-    _say(
-        made,
+        raise error_exit(str(error), EXIT_REFUSED) from None
+    _print_certificate(
+        issued,
         json_output,
-        f"next: quorate worker ... --ca {directory / 'ca.crt'} --certificate {made.certificate} --key {made.key}",
+        f"next: quorate worker ... --ca {directory / 'ca.crt'} --certificate {issued.certificate} --key {issued.key}",
     )
 
 
-def _say(made: Any, json_output: bool, next_step: str) -> None:
+def _print_certificate(issued: Any, json_output: bool, next_step: str) -> None:
     if json_output:
         print_json(
             {
-                "certificate": str(made.certificate),
-                "key": str(made.key),
-                "expires": made.expires.isoformat(),
-                "replaced": made.replaced,
+                "certificate": str(issued.certificate),
+                "key": str(issued.key),
+                "expires": issued.expires.isoformat(),
+                "replaced": issued.replaced,
             }
         )
         return
-    echo(f"{'replaced' if made.replaced else 'created'} {made.certificate}, valid until {made.expires:%Y-%m-%d}")
-    echo(f"{'replaced' if made.replaced else 'created'} {made.key}, its private key")
+    echo(f"{'replaced' if issued.replaced else 'created'} {issued.certificate}, valid until {issued.expires:%Y-%m-%d}")
+    echo(f"{'replaced' if issued.replaced else 'created'} {issued.key}, its private key")
     echo(next_step)

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.module_path import look_here_too
-from quorate.cluster.cli.outcome import ending, one_sentence
+from quorate.cluster.cli.module_path import add_cwd_to_path
+from quorate.cluster.cli.outcome import error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.local.dev_broker import BrokerError
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError
@@ -113,7 +113,7 @@ def chaos(
     from quorate.cluster.chaos.run_log import add_run, read_runs, require_writable, summary_of
 
     if summary is not None:
-        with one_sentence():
+        with reporting_errors():
             echo(summary_of(read_runs(summary)))
         return
     run_config = RunConfig(
@@ -128,12 +128,12 @@ def chaos(
         config=config,
         only=tuple(word.strip().lower() for word in faults.split(",") if word.strip()),
     )
-    with one_sentence():
+    with reporting_errors():
         run_config.kinds()
     if plan:
         _print_plan(run_config, json)
         return
-    with one_sentence():
+    with reporting_errors():
         if log is not None:
             require_writable(log)
         run_config = _with_user_options(run_config, acks)
@@ -150,9 +150,9 @@ def chaos(
     except (KeyboardInterrupt, Refused) as error:  # the folder holds nothing that explains these
         if keep is None:
             shutil.rmtree(folder, ignore_errors=True)
-        raise ending(str(error) or "interrupted", EXIT_NOT_RUN) from None
+        raise error_exit(str(error) or "interrupted", EXIT_NOT_RUN) from None
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
-        raise ending(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
+        raise error_exit(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
     echo(json_text.dumps(result.as_json()) if json else result.as_text())
     if result.has_passed:  # otherwise the topics and ledgers are kept as evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
@@ -177,7 +177,7 @@ def _with_user_options(run_config: RunConfig, acks: Acks | None) -> RunConfig:
     run_config = replace(run_config, settings=replace(settings, acks=acks.value) if acks else settings)
     if not run_config.module:
         return run_config
-    look_here_too()
+    add_cwd_to_path()
     handler = load_user_handler(run_config.module, run_config.task)
     return replace(run_config, task=handler.name, guarantee=handler.guarantee or Guarantee(settings.guarantee))
 

@@ -7,22 +7,22 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import DrainState
 
 EMPTY_WITHIN_S = 30.0
-LOOK_S = 0.2
-SENTENCES = {
+POLL_S = 0.2
+STATE_TEXTS = {
     "": "does not answer at the given addresses, so it may still be running tasks",
     DrainState.UNDER_WAY: "is still finishing its running tasks: see `quorate lanes`",
     DrainState.DONE: "has no tasks left",
 }
 
 
-@asks
+@with_client
 def drain(
     client: Client,
     node: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")],
@@ -37,15 +37,15 @@ def drain(
     subject = f"node:{node}"
     if undo:
         client.resume(subject)
-        state, sentence = "", f"{node} accepts tasks again"
+        state, message = "", f"{node} accepts tasks again"
     else:
         client.pause(subject)
         state = _await_empty(client, node, timeout_s)
-        sentence = f"{node} is drained and {SENTENCES[state]}"
+        message = f"{node} is drained and {STATE_TEXTS[state]}"
     if json_output:
         print_json({"node": node, "drained": not undo, "drain": state})
     else:
-        echo(sentence)
+        echo(message)
 
 
 def _await_empty(client: Client, node: str, timeout_s: float) -> str:
@@ -56,4 +56,4 @@ def _await_empty(client: Client, node: str, timeout_s: float) -> str:
         state = next((view.drain or DrainState.UNDER_WAY.value for view in views), "")
         if state != DrainState.UNDER_WAY or time.monotonic() >= deadline:
             return state
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import JsonOption, YesOption, moment, one_sentence, seconds
+from quorate.cluster.cli.outcome import JsonOption, YesOption, local_time, reporting_errors, seconds
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import SettingsError
@@ -32,20 +32,20 @@ def save(
     json_output: JsonOption = False,
 ) -> None:
     """Back up a node's ledger to a file. The node can keep running."""
-    with one_sentence():
-        found = _read(data_dir)
+    with reporting_errors():
+        stored = _read(data_dir)
         try:
-            found.save(file)
+            stored.save(file)
         except OSError as error:
             raise SettingsError(f"{file} cannot be written: {error.strerror}") from None
-        _tell(found, json_output=json_output)
+        _print_ledger(stored, json_output=json_output)
 
 
 @ledger.command()
 def show(source: Annotated[Path, typer.Argument(help=SOURCE)], json_output: JsonOption = False) -> None:
     """Show a ledger's members, last entry and task counts."""
-    with one_sentence():
-        _tell(_read(source), json_output=json_output)
+    with reporting_errors():
+        _print_ledger(_read(source), json_output=json_output)
 
 
 @ledger.command()
@@ -77,19 +77,19 @@ def restore(
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
     from quorate.cluster.node.topics.topics_owner import OF_ONE_LIFE
 
-    with one_sentence():
+    with reporting_errors():
         target = data_dir / "ledger"
-        found = _read(source or data_dir)
-        _tell(found, json_output=False)
+        stored = _read(source or data_dir)
+        _print_ledger(stored, json_output=False)
         if kafka or kafka_config:
             access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
-            _tell_tasks(uncompleted_tasks(access, prefix, found.is_executed))
+            _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
         if not is_sure:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
         for value in OF_ONE_LIFE:  # makes the node take over the topics and start its keys above those in Kafka
-            found.unbind(value)
+            stored.unbind(value)
         try:
-            moved = found.begin_anew(target, listen)
+            moved = stored.begin_anew(target, listen)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None
     echo(f"{target} is ready{f'; the previous ledger was moved to {moved}' if moved else ''}")
@@ -97,7 +97,7 @@ def restore(
         f"next: start {listen} as usual, start the other nodes with empty data directories and --join, then "
         "add each with `quorate member add`"
     )
-    if listen not in (found.node, *found.members):
+    if listen not in (stored.node, *stored.members):
         echo(f"{listen} was not a voter before: if the node exits with a --take-over-topics token, start it with that")
 
 
@@ -105,34 +105,34 @@ def _read(path: Path) -> StoredLedger:
     from quorate.cluster.engine.tables.all_tables import new_tables
     from quorate.consensus import StoredLedger
 
-    inside = path / "ledger"
+    subdirectory = path / "ledger"
     try:
-        return StoredLedger(inside if inside.is_dir() else path, new_tables())
+        return StoredLedger(subdirectory if subdirectory.is_dir() else path, new_tables())
     except ConsensusError as error:
         raise SettingsError(str(error)) from None
 
 
-def _tell(found: StoredLedger, *, json_output: bool) -> None:
+def _print_ledger(stored: StoredLedger, *, json_output: bool) -> None:
     numbers = {
-        "entry": found.index,
-        "executed": found.executed_count,
-        "keys_given_out_below": found.high_water,
-        "unique_values": found.bindings_count,
+        "entry": stored.index,
+        "executed": stored.executed_count,
+        "keys_given_out_below": stored.high_water,
+        "unique_values": stored.bindings_count,
     }
     if json_output:
-        names = {"cluster": found.cluster, "node": found.node, "members": found.members, "time_ms": found.time_ms}
+        names = {"cluster": stored.cluster, "node": stored.node, "members": stored.members, "time_ms": stored.time_ms}
         print_json({**names, **numbers})
         return
-    age = seconds(max(0.0, time.time() - found.time_ms / 1000))
-    echo(f"ledger of {found.node}, members {', '.join(found.members)}")
-    echo(f"last entry {found.index:,}, written {moment(found.time_ms)} ({age} ago)")
+    age = seconds(max(0.0, time.time() - stored.time_ms / 1000))
+    echo(f"ledger of {stored.node}, members {', '.join(stored.members)}")
+    echo(f"last entry {stored.index:,}, written {local_time(stored.time_ms)} ({age} ago)")
     echo(
         f"{numbers['executed']:,} tasks executed, all issued keys below {numbers['keys_given_out_below']:,}, "
         f"{numbers['unique_values']:,} unique values"
     )
 
 
-def _tell_tasks(tasks: Counter[str]) -> None:
+def _print_pending_tasks(tasks: Counter[str]) -> None:
     if not tasks:
         echo("no task will run: this ledger records every task in Kafka as executed")
         return

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.deployment.drain import drain
 from quorate.cluster.cli.deployment.promote import promote
 from quorate.cluster.cli.deployment.roll import roll
@@ -22,21 +22,21 @@ member = typer.Typer(no_args_is_help=True, help="Add, remove, drain and restart 
 
 
 @member.command("list")
-@asks
+@with_client
 def list_members(client: Client, json_output: JsonOption = False) -> None:
     """List the members of the Raft group, as seen by the first node that answers."""
     members = client.members()
     if json_output:
-        print_json([asdict(one) for one in members])
+        print_json([asdict(view) for view in members])
         return
-    for one in members:
-        state = "leader" if one.is_leader else "connected" if one.connected else "not connected"
-        state = "non-voting" if one.without_vote else state
-        echo(f"{one.node}  {state}{', drained' if one.drained else ''}")
+    for view in members:
+        state = "leader" if view.is_leader else "connected" if view.connected else "not connected"
+        state = "non-voting" if view.without_vote else state
+        echo(f"{view.node}  {state}{', drained' if view.drained else ''}")
 
 
 @member.command()
-@asks
+@with_client
 def add(
     client: Client, node: NodeArgument, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False
 ) -> None:
@@ -45,14 +45,14 @@ def add(
     Start the node first, with `quorate node --join --peers HOST:PORT,...` and its other settings.
     """
     group = client.add_member(node, timeout_s)
-    _say(group, f"{node} was added; the voters are", json_output)
+    _print_voters(group, f"{node} was added; the voters are", json_output)
 
 
 member.command("drain")(drain)
 
 
 @member.command("finish-upgrade")
-@asks
+@with_client
 def finish_upgrade(client: Client, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False) -> None:
     """Finish a rolling upgrade without waiting for old or absent nodes.
 
@@ -75,17 +75,17 @@ member.command("roll")(roll)
 
 
 @member.command()
-@asks
+@with_client
 def remove(
     client: Client, node: NodeArgument, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False
 ) -> None:
     """Remove a node from the Raft group, whether or not it is running. Stop the node afterward."""
     group = client.remove_member(node, timeout_s)
-    _say(group, f"{node} was removed; the voters are", json_output)
+    _print_voters(group, f"{node} was removed; the voters are", json_output)
 
 
-def _say(group: list[str], sentence: str, json_output: bool) -> None:
+def _print_voters(group: list[str], message: str, json_output: bool) -> None:
     if json_output:
         print_json({"group": group})
     else:
-        echo(f"{sentence} {', '.join(group)}")
+        echo(f"{message} {', '.join(group)}")

@@ -19,9 +19,9 @@ import typer
 
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import log_to_stderr
-from quorate.cluster.cli.module_path import look_here_too
-from quorate.cluster.cli.monitoring.doctor import say
-from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, ending, one_sentence
+from quorate.cluster.cli.module_path import add_cwd_to_path
+from quorate.cluster.cli.monitoring.doctor import print_findings
+from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
 from quorate.cluster.values.configuration.environment import without_effect
@@ -42,9 +42,9 @@ class _StoppedEarly(BaseException):
     """A signal arrived during startup, which can block for a long time on Kafka or on importing handlers."""
 
 
-LOOK_S = 0.2  # polling interval for a failed node; signals are noticed immediately
-STOPS_S = 60.0  # added to the grace period: four times the margin recommended for orchestrators
-LEAVES_S = 5.0  # time for interpreter shutdown after everything is closed
+POLL_S = 0.2  # polling interval for a failed node; signals are noticed immediately
+SHUTDOWN_MARGIN_S = 60.0  # added to the grace period: four times the margin recommended for orchestrators
+EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
 # The default threshold of 700 objects accounts for an eighth of a task's cost, although tasks create no cycles.
 GC_THRESHOLD = (50_000, 20, 50)
 
@@ -52,9 +52,11 @@ GC_THRESHOLD = (50_000, 20, 50)
 def _read_config(context: typer.Context, path: Path | None) -> Path | None:
     """Use the file's values as defaults, so that flags and environment variables override them."""
     if path is not None:
-        with one_sentence():
-            known = {one.name: one for one in context.command.params if one.name not in ("config", "json_output")}
-            switches = {name for name, one in known.items() if name and getattr(one, "is_flag", False)}
+        with reporting_errors():
+            known = {
+                param.name: param for param in context.command.params if param.name not in ("config", "json_output")
+            }
+            switches = {name for name, param in known.items() if name and getattr(param, "is_flag", False)}
             context.default_map = read_settings(path, {name for name in known if name}, switches)
     return path
 
@@ -82,7 +84,7 @@ def node(
     json_output: JsonOption = False,
 ) -> None:
     """Run one node in the foreground until SIGTERM or Ctrl-C."""
-    with one_sentence():
+    with reporting_errors():
         table = {
             name.removeprefix("kafka."): value
             for name, value in (context.default_map or {}).items()
@@ -104,30 +106,32 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
 
-    ends = None
+    certificate_expiry = None
     if settings.tls_dir is not None:
         try:
-            ends = certificate_end(TlsFiles.of_node(settings.tls_dir, settings.listen), settings.listen)
+            certificate_expiry = certificate_end(TlsFiles.of_node(settings.tls_dir, settings.listen), settings.listen)
         except CertificateError as error:
             raise SettingsError(str(error)) from None
-    look_here_too()
+    add_cwd_to_path()
     os.environ.update(OwnNode(api=settings.api).variables())  # a handler module may create a `Client()` on import
-    problems = [Finding(is_wrong=True, about=settings.name, sentence=one) for one in start_problems(settings, Guard.of)]
-    machine = look_around(settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=ends)
-    say([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
+    problems = [
+        Finding(is_wrong=True, about=settings.name, sentence=problem) for problem in start_problems(settings, Guard.of)
+    ]
+    machine = look_around(settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=certificate_expiry)
+    print_findings([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
 def _run(settings: NodeSettings, *, json_output: bool) -> None:
     stop, is_started = threading.Event(), threading.Event()
 
-    def on_signal(number: int, frame: FrameType | None) -> None:
+    def on_signal(signum: int, frame: FrameType | None) -> None:
         if not is_started.is_set() and not stop.is_set():
             stop.set()
             raise _StoppedEarly
         stop.set()
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, on_signal)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signum, on_signal)
     try:
         _serve(settings, stop, is_started, json_output=json_output)
     except _StoppedEarly:
@@ -144,18 +148,18 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     from quorate.cluster.server.handler_access import admit_handlers
     from quorate.consensus import CertificateError, ConsensusError, Refused
 
-    look_here_too()
+    add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
     try:
-        for sentence in without_effect(os.environ):
-            logging.getLogger(__name__).warning("%s", sentence)
+        for warning in without_effect(os.environ):
+            logging.getLogger(__name__).warning("%s", warning)
         running = Node(settings)
     except ConsensusError as error:
-        raise ending(str(error), EXIT_FAILED) from None
+        raise error_exit(str(error), EXIT_FAILED) from None
     hear_of_broken_threads(running.fail)
     address = settings.bound(settings.api)
-    guard, own = admit_handlers(settings, Guard.of(settings))
-    os.environ.update(own.variables())  # worker processes inherit them
+    guard, own_node = admit_handlers(settings, Guard.of(settings))
+    os.environ.update(own_node.variables())  # worker processes inherit them
     server = ApiServer(
         running,
         address,
@@ -180,33 +184,33 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         else:
             echo(f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}")
         affinity = CoreAffinity()
-        while not stop.wait(LOOK_S) and not running.failed.is_set():
+        while not stop.wait(POLL_S) and not running.failed.is_set():
             affinity.turn()
     except (CertificateError, Refused) as error:
-        raise ending(str(error), EXIT_REFUSED) from None
+        raise error_exit(str(error), EXIT_REFUSED) from None
     except ConsensusError as error:
-        raise ending(str(error), EXIT_FAILED) from None
+        raise error_exit(str(error), EXIT_FAILED) from None
     except QuorateError:
         raise
     except Exception as error:  # from a handler module, the broker or the disk; the traceback goes to the log
         if stop.is_set() and not is_started.is_set():  # C code may replace `_StoppedEarly` with another error
             raise _StoppedEarly from None
         logging.getLogger(__name__).debug("node_did_not_start", exc_info=True)
-        raise ending(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
+        raise error_exit(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
     finally:
-        with _surely_ended(within_s=settings.grace_s + STOPS_S):
+        with _shutdown_watchdog(within_s=settings.grace_s + SHUTDOWN_MARGIN_S):
             server.stop(1.0)
             running.stop(settings.grace_s)
             if web is not None:
                 web.stop()
-            _leave_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
+            _force_exit_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
     if running.failed.is_set():
         why = str(running.failure) or type(running.failure).__name__  # a MemoryError has no message
-        raise ending(f"node {settings.name} failed: {why}", EXIT_FAILED)
+        raise error_exit(f"node {settings.name} failed: {why}", EXIT_FAILED)
 
 
 @contextmanager
-def _surely_ended(*, within_s: float) -> Iterator[None]:
+def _shutdown_watchdog(*, within_s: float) -> Iterator[None]:
     """Terminate the process if the enclosed shutdown fails or takes longer than `within_s`.
 
     A graceful shutdown needs memory and threads, and can hang without them. A supervisor would never replace such a
@@ -224,11 +228,11 @@ def _surely_ended(*, within_s: float) -> Iterator[None]:
             os._exit(EXIT_FAILED)
 
 
-def _leave_soon(code: int) -> None:
+def _force_exit_soon(code: int) -> None:
     """Force an exit soon. The node is closed, but Python would wait indefinitely for threads that serve API calls."""
-    leaving = threading.Timer(LEAVES_S, os._exit, [code])
-    leaving.daemon = True
-    leaving.start()
+    timer = threading.Timer(EXIT_DELAY_S, os._exit, [code])
+    timer.daemon = True
+    timer.start()
 
 
 def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServer:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import Refused
 CHANGE_S = 30.0  # per membership change
 
 
-@asks
+@with_client
 def promote(
     client: Client,
     nodes: Annotated[
@@ -33,7 +33,7 @@ def promote(
     The resulting number of voters must be odd, and at most seven.
     """
     members = client.members()
-    group = sorted(one.node for one in members if not one.without_vote)
+    group = sorted(member.node for member in members if not member.without_vote)
     if why := refuse_promotion(group, nodes, instead_of):
         raise Refused(why)
     for node in nodes:

@@ -11,16 +11,16 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, duration_option, one_sentence
+from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, duration_option, reporting_errors
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, SettingsError, Unavailable
 from quorate.cluster.values.views import NodeView
 
-LOOK_S = 0.2
-AHEAD_S = 10.0  # time for all nodes to be ready before the first restart
-NODE_S = 900.0
+POLL_S = 0.2
+INITIAL_READY_S = 10.0  # time for all nodes to be ready before the first restart
+NODE_TIMEOUT_S = 900.0
 
 
 def roll(
@@ -36,7 +36,7 @@ def roll(
     ] = "",
     node_s: Annotated[
         float, duration_option("--timeout", "How long to wait for each node to restart, at least 1s.", least_s=1.0)
-    ] = NODE_S,
+    ] = NODE_TIMEOUT_S,
     api: ApiOption = None,
     directory: DirOption = None,
 ) -> None:
@@ -44,7 +44,7 @@ def roll(
 
     The leader is restarted last. Each restart waits until all nodes are ready again.
     """
-    with one_sentence(), client_for(api, directory) as client:
+    with reporting_errors(), client_for(api, directory) as client:
         if command:
             restart = _by_command(command)
         elif directory is not None:
@@ -53,36 +53,41 @@ def roll(
             raise SettingsError(
                 "no restart command: give --with COMMAND, in which {name} and {host} are replaced for each node"
             )
-        rolling = Rolling(client, restart, node_s)
+        rolling = RollingRestart(client, restart, node_s)
         while (node := rolling.next()) is not None:
             echo(f"restarting {node.name} ...")
             rolling.restart(node)
         echo("all nodes were restarted")
 
 
-class Rolling:
+class RollingRestart:
     """A rolling restart. `restart(node)` must make the node stop and start again, but need not wait for that."""
 
     def __init__(self, client: Client, restart: Callable[[NodeView], None], node_s: float) -> None:
         self._client, self._restart, self._node_s = client, restart, node_s
-        self._lives = {node.peer: node.session for node in self._await_well(AHEAD_S)}
+        # A restarted node has a new session.
+        self._initial_sessions = {node.peer: node.session for node in self._await_all_ready(INITIAL_READY_S)}
 
     def next(self) -> NodeView | None:
         """Return the next node to restart, or None. The leader is last, because each election pauses the cluster."""
-        left = [node for node in self._await_well(self._node_s) if node.session == self._lives.get(node.peer)]
-        return min(left, key=lambda node: (node.is_leader, node.name), default=None)
+        remaining = [
+            node
+            for node in self._await_all_ready(self._node_s)
+            if node.session == self._initial_sessions.get(node.peer)
+        ]
+        return min(remaining, key=lambda node: (node.is_leader, node.name), default=None)
 
     def restart(self, node: NodeView) -> None:
         self._restart(node)
         deadline = time.monotonic() + self._node_s
-        while node.session in [one.session for one in self._client.nodes() if one.peer == node.peer]:
+        while node.session in [view.session for view in self._client.nodes() if view.peer == node.peer]:
             if time.monotonic() >= deadline:
                 raise Unavailable(
                     f"{node.name} did not stop within {self._node_s:g} s; the remaining nodes were not restarted"
                 )
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
-    def _await_well(self, within_s: float) -> list[NodeView]:
+    def _await_all_ready(self, within_s: float) -> list[NodeView]:
         deadline = time.monotonic() + within_s
         while True:
             nodes = self._client.nodes()
@@ -94,20 +99,20 @@ class Rolling:
                 raise Unavailable(
                     f"{', '.join(missing)} not ready, or not listed in --api: restarting another node could lose the quorum"
                 )
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
 
 def _by_command(command: str) -> Callable[[NodeView], None]:
     def restart(node: NodeView) -> None:
         host = node.peer.rpartition(":")[0].strip("[]")
-        words = [word.replace("{name}", node.name).replace("{host}", host) for word in shlex.split(command)]
+        argv = [part.replace("{name}", node.name).replace("{host}", host) for part in shlex.split(command)]
         try:
-            ended = subprocess.run(words, check=False)
+            result = subprocess.run(argv, check=False)
         except OSError as error:
-            raise SettingsError(f"--with: {words[0]} cannot be started: {error.strerror}") from None
-        if ended.returncode:
+            raise SettingsError(f"--with: {argv[0]} cannot be started: {error.strerror}") from None
+        if result.returncode:
             raise Refused(
-                f"{shlex.join(words)} exited with status {ended.returncode}; the remaining nodes were not restarted"
+                f"{shlex.join(argv)} exited with status {result.returncode}; the remaining nodes were not restarted"
             )
 
     return restart

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.outcome import JsonOption, one_sentence
+from quorate.cluster.cli.outcome import JsonOption, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.definition import help_of
@@ -34,28 +34,30 @@ def topics(
     from quorate.cluster.kafka.topics.topic_rules import OPTIONAL
     from quorate.cluster.kafka.topics.topic_survey import commands, survey
 
-    with one_sentence():
+    with reporting_errors():
         access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
-        found = survey(access, prefix, nodes=nodes)
+        surveyed = survey(access, prefix, nodes=nodes)
     if as_commands:
-        for line in commands(access, found):
+        for line in commands(access, surveyed):
             echo(line)
         return
     if json_output:
-        print_json([asdict(one) for one in found])
+        print_json([asdict(topic) for topic in surveyed])
         return
-    wrong = sum(not one.is_good for one in found)
+    wrong = sum(not topic.is_good for topic in surveyed)
     table = Table(
-        title=f"{wrong} of {len(found)} topics need changes: see --commands"
+        title=f"{wrong} of {len(surveyed)} topics need changes: see --commands"
         if wrong
         else "all topics are configured correctly"
     )
     for title in ("topic", "partitions", "replicas"):
         table.add_column(title, no_wrap=True)
     table.add_column("changes needed")
-    for one in found:
-        changes = [f"{one.to_have} partitions"] if one.lacks_partitions else []
-        changes += [f"{name}={value}{' (optional)' if name in OPTIONAL else ''}" for name, value in one.to_set.items()]
-        lacks = "missing" if one.is_missing else one.unknown or ", ".join(changes)
-        table.add_row(one.topic, str(one.partitions), str(one.copies), lacks)
+    for topic in surveyed:
+        changes = [f"{topic.to_have} partitions"] if topic.lacks_partitions else []
+        changes += [
+            f"{name}={value}{' (optional)' if name in OPTIONAL else ''}" for name, value in topic.to_set.items()
+        ]
+        needed = "missing" if topic.is_missing else topic.unknown or ", ".join(changes)
+        table.add_row(topic.topic, str(topic.partitions), str(topic.copies), needed)
     print_table(table)

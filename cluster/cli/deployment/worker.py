@@ -11,8 +11,8 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
-from quorate.cluster.cli.module_path import look_here_too
-from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, ending
+from quorate.cluster.cli.module_path import add_cwd_to_path
+from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.settings import NodeSettings
@@ -20,7 +20,7 @@ from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.task import LogForm
 
 GRACE_S = 10.0
-LOOK_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
+POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
 
 
 def worker(
@@ -85,15 +85,15 @@ def worker(
     """Run a remote worker that executes Python handlers for a node, until SIGTERM or Ctrl-C."""
     from quorate.executor.rpc import Access, RemoteWorker, read_token  # other commands start faster without it
 
-    look_here_too()
+    add_cwd_to_path()
     log_to_stderr(log)
     stop = threading.Event()
 
-    def on_signal(number: int, frame: FrameType | None) -> None:
+    def on_signal(signum: int, frame: FrameType | None) -> None:
         stop.set()
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, on_signal)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signum, on_signal)
     modules = [part.strip() for part in handlers.split(",") if part.strip()]
     try:
         access = Access(ca=ca, certificate=certificate, key=key, token=read_token(token_file))
@@ -109,14 +109,14 @@ def worker(
         )
         running.start()
     except HandlerLoadError as error:
-        raise ending(str(error), EXIT_FAILED) from None
+        raise error_exit(str(error), EXIT_FAILED) from None
     except ExecutorError as error:
-        raise ending(str(error), EXIT_REFUSED) from None
+        raise error_exit(str(error), EXIT_REFUSED) from None
     echo(f"worker for {node} is ready")
     try:
-        while not stop.wait(LOOK_S) and not running.wait(0.0):
+        while not stop.wait(POLL_S) and not running.wait(0.0):
             pass
     except ExecutorError as error:
-        raise ending(str(error), EXIT_REFUSED) from None
+        raise error_exit(str(error), EXIT_REFUSED) from None
     finally:
         running.stop(GRACE_S)

@@ -17,10 +17,10 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.past_times import past_ms
 from quorate.cluster.cli.known_handlers import HandlerOption
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, ending, moment
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, error_exit, local_time
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES
@@ -59,7 +59,7 @@ dead = typer.Typer(no_args_is_help=True, help="Inspect, retry and discard tasks 
 
 
 @dead.command("list")
-@asks
+@with_client
 def list_dead(
     client: Client,
     names: NamesArgument = None,
@@ -73,44 +73,44 @@ def list_dead(
     """List the dead and abandoned tasks that have not been retried or discarded, newest first."""
     shown, count = _newest(client, _filter(names, handler, since, error, outcome), limit)
     if json_output:
-        print_json({"count": count, "tasks": [_described(one) for one in shown]})
+        print_json({"count": count, "tasks": [_as_json(task) for task in shown]})
         return
     table = Table(title=f"{len(shown)} of {count} dead tasks" if count else "no dead tasks")
     for column in ("key", "handler", "outcome", "failed at", "attempts", "error"):
         table.add_column(column, no_wrap=column != "error")
-    for one in shown:
+    for task in shown:
         table.add_row(
-            _name(one),
-            f"{one.handler} {one.kind}".strip() or "(invalid record)",
-            one.outcome,
-            moment(one.died_ms),
-            str(len(one.attempts) or ""),
-            _first_line(one.error) + (f" ({one.settled})" if one.settled else ""),
+            _name(task),
+            f"{task.handler} {task.kind}".strip() or "(invalid record)",
+            task.outcome,
+            local_time(task.died_ms),
+            str(len(task.attempts) or ""),
+            _first_line(task.error) + (f" ({task.settled})" if task.settled else ""),
         )
     print_table(table)
 
 
 @dead.command("show")
-@asks
+@with_client
 def show_dead(
     client: Client,
     names: Annotated[list[str], typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)],
     json_output: JsonOption = False,
 ) -> None:
     """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""
-    chosen = _filter(names, "", "", "", "")
-    found = {_name(one): one for page in client.dead(chosen, with_arguments=True) for one in page.tasks}
+    selection = _filter(names, "", "", "", "")
+    found = {_name(task): task for page in client.dead(selection, with_arguments=True) for task in page.tasks}
     if json_output:
-        print_json([_described(one) for one in found.values()])
+        print_json([_as_json(task) for task in found.values()])
     else:
-        for one in found.values():
-            _say(one)
-    if missing := [name for name in names if not any(name in (str(one.key), one.place) for one in found.values())]:
-        raise ending(f"not in the dead-letter queue: {', '.join(missing)}", EXIT_FAILED)
+        for task in found.values():
+            _print_task(task)
+    if missing := [name for name in names if not any(name in (str(task.key), task.place) for task in found.values())]:
+        raise error_exit(f"not in the dead-letter queue: {', '.join(missing)}", EXIT_FAILED)
 
 
 @dead.command("retry")
-@asks
+@with_client
 def retry_dead(
     client: Client,
     names: NamesArgument = None,
@@ -127,13 +127,13 @@ def retry_dead(
 
     If the command is interrupted, run it again. No task is retried twice.
     """
-    chosen = _chosen(names, handler, since, error, outcome, all_of_them)
-    _confirm("Retry", chosen, is_sure=yes or json_output)
-    _settle(client, "retry", chosen, who, json_output)
+    selection = _required_filter(names, handler, since, error, outcome, all_of_them)
+    _confirm("Retry", selection, is_sure=yes or json_output)
+    _retry_or_discard(client, "retry", selection, who, json_output)
 
 
 @dead.command("discard")
-@asks
+@with_client
 def discard_dead(
     client: Client,
     names: NamesArgument = None,
@@ -150,59 +150,59 @@ def discard_dead(
 
     Their records are kept, so `quorate dead show KEY` still finds them.
     """
-    chosen = _chosen(names, handler, since, error, outcome, all_of_them)
-    _confirm("Discard", chosen, is_sure=yes or json_output)
-    _settle(client, "discard", chosen, who, json_output)
+    selection = _required_filter(names, handler, since, error, outcome, all_of_them)
+    _confirm("Discard", selection, is_sure=yes or json_output)
+    _retry_or_discard(client, "discard", selection, who, json_output)
 
 
-def _settle(client: Client, verb: str, chosen: DeadFilter, who: str | None, json_output: bool) -> None:
+def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str | None, json_output: bool) -> None:
     columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeRemainingColumn())
     done: list[SettledView] = []
     failed: list[SettledView] = []
     with Progress(*columns, console=Console(stderr=True)) as progress:
         bar = progress.add_task(verb, total=None)
-        for page in client.settle_dead(verb, chosen, who=who):
-            for one in page.tasks:
-                (failed if one.error else done).append(one)
+        for page in client.settle_dead(verb, selection, who=who):
+            for task in page.tasks:
+                (failed if task.error else done).append(task)
             progress.update(bar, total=page.total, completed=page.looked, description=f"{verb}: {len(done)} done")
     if json_output:
-        print_json({"verb": verb, "done": [asdict(one) for one in done], "failed": [asdict(one) for one in failed]})
+        print_json({"verb": verb, "done": [asdict(task) for task in done], "failed": [asdict(task) for task in failed]})
     else:
         echo(f"{len(done)} {'resubmitted' if verb == 'retry' else 'discarded'}")
         if verb == "retry":
-            for one in done if chosen.keys else ():
-                echo(f"{one.key} is now {one.new_key}")
-        for one in failed[:ERRORS_SHOWN]:
-            echo(f"{one.key or one.place}: {one.error}")
-    found = {str(one.key) for one in (*done, *failed)} | {one.place for one in (*done, *failed)}
-    missing = [str(name) for name in (*chosen.keys, *chosen.places) if str(name) not in found]
+            for task in done if selection.keys else ():
+                echo(f"{task.key} is now {task.new_key}")
+        for task in failed[:ERRORS_SHOWN]:
+            echo(f"{task.key or task.place}: {task.error}")
+    found = {str(task.key) for task in (*done, *failed)} | {task.place for task in (*done, *failed)}
+    missing = [str(name) for name in (*selection.keys, *selection.places) if str(name) not in found]
     if missing:
-        raise ending(f"not in the dead-letter queue: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
+        raise error_exit(f"not in the dead-letter queue: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
     if failed:
-        raise ending(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
+        raise error_exit(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
 
 
-def _newest(client: Client, chosen: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
+def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
     """Return the newest `limit` dead tasks and the total count. The topic is read from its oldest record."""
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
         bar = progress.add_task("searching", total=None)
-        for page in client.dead(chosen):
-            for one in page.tasks:
-                if (one.key or one.place) in seen:
+        for page in client.dead(selection):
+            for task in page.tasks:
+                if (task.key or task.place) in seen:
                     continue
-                seen.add(one.key or one.place)
-                entry = (one.died_ms, len(seen), one)
+                seen.add(task.key or task.place)
+                entry = (task.died_ms, len(seen), task)
                 if len(heap) < limit:
                     heappush(heap, entry)
                 else:
                     heappushpop(heap, entry)
             progress.update(bar, total=page.total, completed=page.looked)
-    return [one for _, _, one in sorted(heap, reverse=True)], len(seen)
+    return [task for _, _, task in sorted(heap, reverse=True)], len(seen)
 
 
-def _chosen(
+def _required_filter(
     names: list[str] | None, handler: str, since: str, error: str, outcome: str, all_of_them: bool
 ) -> DeadFilter:
     if not (names or handler or since or error or outcome or all_of_them):
@@ -236,49 +236,51 @@ def _filter(names: list[str] | None, handler: str, since: str, error: str, outco
     )
 
 
-def _confirm(what: str, chosen: DeadFilter, *, is_sure: bool) -> None:
-    if is_sure or chosen.keys or chosen.places:
+def _confirm(action: str, selection: DeadFilter, *, is_sure: bool) -> None:
+    if is_sure or selection.keys or selection.places:
         return
-    limits = (
-        f"of {chosen.handler}" if chosen.handler else "",
-        f"since {moment(chosen.since_ms)}" if chosen.since_ms else "",
-        f"with {chosen.error!r} in their error" if chosen.error else "",
-        f"that are {chosen.outcome}" if chosen.outcome else "",
+    conditions = (
+        f"of {selection.handler}" if selection.handler else "",
+        f"since {local_time(selection.since_ms)}" if selection.since_ms else "",
+        f"with {selection.error!r} in their error" if selection.error else "",
+        f"that are {selection.outcome}" if selection.outcome else "",
     )
-    typer.confirm(" ".join([what, "all dead tasks", *filter(None, limits)]) + "?", abort=True)
+    typer.confirm(" ".join([action, "all dead tasks", *filter(None, conditions)]) + "?", abort=True)
 
 
-def _name(one: DeadView) -> str:
-    return str(one.key) if one.key else one.place
+def _name(task: DeadView) -> str:
+    return str(task.key) if task.key else task.place
 
 
 def _first_line(text: str) -> str:
     return next(iter(text.strip().splitlines()), "")
 
 
-def _described(one: DeadView) -> dict[str, Any]:
-    return asdict(one) | {"arguments": arguments(one.arguments)}
+def _as_json(task: DeadView) -> dict[str, Any]:
+    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}
 
 
-def _say(one: DeadView) -> None:
-    echo(f"{_name(one)} {one.handler} {one.kind}".rstrip() + (f": {one.settled}" if one.settled else ""))
-    if one.key:
-        echo(f"  submitted {moment(one.submitted_ms)}, {one.outcome or 'dead'} {moment(one.died_ms)}, at {one.place}")
-    if one.retry_of:
-        echo(f"  a retry of {one.retry_of}")
-    if one.arguments is not None:
-        echo(f"  arguments {arguments(one.arguments)}")
-    say_attempts(one.attempts)
-    for line in one.error.strip().splitlines():
+def _print_task(task: DeadView) -> None:
+    echo(f"{_name(task)} {task.handler} {task.kind}".rstrip() + (f": {task.settled}" if task.settled else ""))
+    if task.key:
+        echo(
+            f"  submitted {local_time(task.submitted_ms)}, {task.outcome or 'dead'} {local_time(task.died_ms)}, at {task.place}"
+        )
+    if task.retry_of:
+        echo(f"  a retry of {task.retry_of}")
+    if task.arguments is not None:
+        echo(f"  arguments {decoded_arguments(task.arguments)}")
+    print_attempts(task.attempts)
+    for line in task.error.strip().splitlines():
         echo(f"  {line}")
 
 
-def say_attempts(attempts: Iterable[AttemptView]) -> None:
+def print_attempts(attempts: Iterable[AttemptView]) -> None:
     for run in attempts:
-        echo(f"  attempt {run.attempt}, {moment(run.at_ms)}, on {run.node}: {_first_line(run.error)}")
+        echo(f"  attempt {run.attempt}, {local_time(run.at_ms)}, on {run.node}: {_first_line(run.error)}")
 
 
-def arguments(encoded: bytes | None) -> Any:
+def decoded_arguments(encoded: bytes | None) -> Any:
     """Decode stored arguments for display. Return an explanatory string if they are unreadable."""
     if encoded is None:
         return None

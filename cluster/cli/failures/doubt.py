@@ -8,16 +8,16 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.failures.dead import arguments, say_attempts
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.failures.dead import decoded_arguments, print_attempts
 from quorate.cluster.cli.outcome import (
     EXIT_FAILED,
     JsonOption,
     KeysArgument,
-    SomeKeysArgument,
+    OptionalKeysArgument,
     WhoOption,
-    ending,
-    moment,
+    error_exit,
+    local_time,
 )
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
@@ -32,7 +32,7 @@ doubt = typer.Typer(
 
 
 @doubt.command("list")
-@asks
+@with_client
 def list_doubts(
     client: Client,
     limit: Annotated[int, typer.Option(min=1, max=1_000_000, help="Maximum number of tasks, lowest key first.")] = 100,
@@ -47,37 +47,37 @@ def list_doubts(
         if len(shown) >= limit:
             break
     if json_output:
-        print_json({"count": count, "doubts": [_described(one) for one in shown]})
+        print_json({"count": count, "doubts": [_as_json(task) for task in shown]})
         return
     table = Table(title=f"{len(shown)} of {count} tasks in doubt" if count else "no tasks in doubt")
     for column in ("key", "since", "attempt", "node", "session", "reason"):
         table.add_column(column, no_wrap=column != "reason")
-    for one in shown:
-        session = f"{one.session} ({'open' if one.session_open else 'closed'})"
-        since = moment(one.since_ms) if one.since_ms else ""
-        table.add_row(str(one.key), since, str(one.attempt), one.node, session, one.why)
+    for task in shown:
+        session = f"{task.session} ({'open' if task.session_open else 'closed'})"
+        since = local_time(task.since_ms) if task.since_ms else ""
+        table.add_row(str(task.key), since, str(task.attempt), task.node, session, task.why)
     print_table(table)
 
 
 @doubt.command("show")
-@asks
+@with_client
 def show_doubts(client: Client, keys: KeysArgument, json_output: JsonOption = False) -> None:
     """Show the arguments, attempts, node and check result of tasks in doubt."""
-    found = [one for page in client.doubts(keys, with_tasks=True) for one in page.doubts]
+    found = [task for page in client.doubts(keys, with_tasks=True) for task in page.doubts]
     if json_output:
-        print_json([_described(one) for one in found])
+        print_json([_as_json(task) for task in found])
     else:
-        for one in found:
-            _say(one)
-    if missing := [str(key) for key in keys if key not in {one.key for one in found}]:
-        raise ending(f"not in doubt: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
+        for task in found:
+            _print_task(task)
+    if missing := [str(key) for key in keys if key not in {task.key for task in found}]:
+        raise error_exit(f"not in doubt: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
 
 
 @doubt.command("resolve")
-@asks
+@with_client
 def resolve_doubts(
     client: Client,
-    keys: SomeKeysArgument = None,
+    keys: OptionalKeysArgument = None,
     executed: Annotated[
         bool, typer.Option("--executed", help="The effect happened: mark the tasks as done and never run them again.")
     ] = False,
@@ -104,7 +104,7 @@ def resolve_doubts(
         raise Refused("give either task keys or --why with part of their reason")
     decision = "executed" if executed else "retry"
     chosen = list(dict.fromkeys(keys or ())) or [
-        one.key for page in client.doubts() for one in page.doubts if why.casefold() in one.why.casefold()
+        task.key for page in client.doubts() for task in page.doubts if why.casefold() in task.why.casefold()
     ]
     views = client.resolve_doubts(chosen, decision, who=who) if chosen else []
     failed = [view for view in views if view.error]
@@ -112,16 +112,16 @@ def resolve_doubts(
         decided = [view.key for view in views if not view.error]
         print_json({"decision": decision, "keys": decided, "failed": [asdict(view) for view in failed]})
     else:
-        said = "marked as executed" if executed else "released to run again"
-        echo(f"{counted(len(views) - len(failed), 'task')} {said}")
+        action = "marked as executed" if executed else "released to run again"
+        echo(f"{counted(len(views) - len(failed), 'task')} {action}")
         for view in failed[:ERRORS_SHOWN]:
             echo(view.error)
     if failed:
-        raise ending(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
+        raise error_exit(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
 
 
 @doubt.command("overtaken")
-@asks
+@with_client
 def list_overtaken(
     client: Client,
     limit: Annotated[int, typer.Option(min=1, max=1000, help="Maximum number of entries, newest first.")] = 50,
@@ -131,7 +131,7 @@ def list_overtaken(
     page = client.overtaken()
     shown = page.overtaken[:limit]
     if json_output:
-        print_json({"count": page.total, "overtaken": [asdict(one) for one in shown]})
+        print_json({"count": page.total, "overtaken": [asdict(task) for task in shown]})
         return
     table = Table(
         title=f"{len(shown)} of {page.total} possible duplicate effects"
@@ -140,36 +140,36 @@ def list_overtaken(
     )
     for column in ("key", "late run", "taken over by", "at", "outcome"):
         table.add_column(column, no_wrap=column != "taken over by")
-    for one in shown:
+    for task in shown:
         table.add_row(
-            str(one.key),
-            _run(one.attempt, one.session, one.node),
-            _run(one.by_attempt, one.by_session, one.by_node) if one.by_attempt else "another session",
-            moment(one.at_ms) if one.at_ms else "",
-            one.outcome or "unfinished",
+            str(task.key),
+            _run(task.attempt, task.session, task.node),
+            _run(task.by_attempt, task.by_session, task.by_node) if task.by_attempt else "another session",
+            local_time(task.at_ms) if task.at_ms else "",
+            task.outcome or "unfinished",
         )
     print_table(table)
 
 
 def _run(attempt: int, session: int, node: str) -> str:
     """Describe a run. Its node is known only while its session is open or still has claims."""
-    what = f"attempt {attempt}" if attempt else "first run"
-    whose = f"session {session}" if session else "an unknown session"
-    return f"{what} of {whose}" + (f" ({node})" if node else "")
+    run = f"attempt {attempt}" if attempt else "first run"
+    owner = f"session {session}" if session else "an unknown session"
+    return f"{run} of {owner}" + (f" ({node})" if node else "")
 
 
-def _described(one: DoubtView) -> dict[str, Any]:
-    return asdict(one) | {"arguments": arguments(one.arguments)}
+def _as_json(task: DoubtView) -> dict[str, Any]:
+    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}
 
 
-def _say(one: DoubtView) -> None:
-    echo(f"{one.key} {one.handler} {one.kind}".rstrip())
-    is_open = "which is open" if one.session_open else "which is closed"
-    echo(f"  attempt {one.attempt} by session {one.session} of {one.node or 'an unknown node'}, {is_open}")
-    since = f" (in doubt since {moment(one.since_ms)})" if one.since_ms else ""
-    echo(f"  check result: {one.why}{since}")
-    if one.submitted_ms:
-        echo(f"  submitted {moment(one.submitted_ms)}")
-    if one.arguments is not None:
-        echo(f"  arguments {arguments(one.arguments)}")
-    say_attempts(one.attempts)
+def _print_task(task: DoubtView) -> None:
+    echo(f"{task.key} {task.handler} {task.kind}".rstrip())
+    is_open = "which is open" if task.session_open else "which is closed"
+    echo(f"  attempt {task.attempt} by session {task.session} of {task.node or 'an unknown node'}, {is_open}")
+    since = f" (in doubt since {local_time(task.since_ms)})" if task.since_ms else ""
+    echo(f"  check result: {task.why}{since}")
+    if task.submitted_ms:
+        echo(f"  submitted {local_time(task.submitted_ms)}")
+    if task.arguments is not None:
+        echo(f"  arguments {decoded_arguments(task.arguments)}")
+    print_attempts(task.attempts)

@@ -5,49 +5,49 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.failures.dead import arguments
-from quorate.cluster.cli.outcome import JsonOption, KeyArgument, moment, seconds
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.failures.dead import decoded_arguments
+from quorate.cluster.cli.outcome import JsonOption, KeyArgument, local_time, seconds
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
 
-WORDS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}
+STATE_VERBS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}
 
 
-@asks
+@with_client
 def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
     """Explain why a task has not run yet or ran twice, and show its arguments, history and last traceback."""
     view = client.explain(key)
     if json_output:
-        print_json(asdict(view) | {"arguments": arguments(view.arguments)})
+        print_json(asdict(view) | {"arguments": decoded_arguments(view.arguments)})
         return
     echo(" ".join(filter(None, (str(key), view.handler, view.state))))
     for why in view.whys:
         echo(f"  {why.sentence}")
     if view.arguments is not None:
-        echo(f"arguments {arguments(view.arguments)}")
-    if story := list(_story(view)):
+        echo(f"arguments {decoded_arguments(view.arguments)}")
+    if events := list(_events(view)):
         echo("history")
-        for at_ms, line in story:
-            echo(f"  {moment(at_ms)}  {line}")
+        for at_ms, line in events:
+            echo(f"  {local_time(at_ms)}  {line}")
     if view.traceback:
         echo("last error")
         for line in view.traceback.strip().splitlines():
             echo(f"  {line}")
 
 
-def _story(view: ExplainView) -> Iterator[tuple[int, str]]:
+def _events(view: ExplainView) -> Iterator[tuple[int, str]]:
     """Yield the task's events with their times, oldest first."""
     if view.submitted_ms:
         yield view.submitted_ms, "accepted"
     for run in reversed(view.runs):
-        yield run.ended_ms, _end(run)
+        yield run.ended_ms, _describe_run(run)
 
 
-def _end(run: RunView) -> str:
+def _describe_run(run: RunView) -> str:
     attempt = f"attempt {run.attempt} " if run.attempt else ""
     took = f" after {seconds(run.run_s)}" if run.run_s else ""
     error = f": {run.error}" if run.error else ""
-    return f"{attempt}{WORDS.get(run.state, run.state)} on {run.node}{took}{error}"
+    return f"{attempt}{STATE_VERBS.get(run.state, run.state)} on {run.node}{took}{error}"

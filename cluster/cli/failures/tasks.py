@@ -10,10 +10,10 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.past_times import past_ms
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
-from quorate.cluster.cli.outcome import JsonOption, key_argument, moment, seconds
+from quorate.cluster.cli.outcome import JsonOption, key_argument, local_time, seconds
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.formats.history_block import RunState
@@ -22,7 +22,7 @@ from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter
 NO_HISTORY = "this cluster keeps no history: its nodes run with --history-mb 0"
 
 
-@asks
+@with_client
 def tasks(
     client: Client,
     keys: Annotated[list[int] | None, key_argument("Only runs of the tasks with these keys.")] = None,
@@ -66,7 +66,7 @@ def tasks(
 
     For queued and running tasks, use `quorate queue list`.
     """
-    chosen = TaskFilter(
+    task_filter = TaskFilter(
         keys=tuple(keys or ()),
         handler=handler,
         state=state,
@@ -75,48 +75,48 @@ def tasks(
         until_ms=past_ms("--until", until),
         error=error,
     )
-    found, last = _newest(client, chosen, after, limit)
+    found, last_page = _newest(client, task_filter, after, limit)
     if json_output:
-        told = {name: value for name, value in asdict(last).items() if name != "runs"}
-        print_json({"runs": [asdict(one) for one in found], **told})
+        paging = {name: value for name, value in asdict(last_page).items() if name != "runs"}
+        print_json({"runs": [asdict(run) for run in found], **paging})
         return
-    if not last.is_kept:
+    if not last_page.is_kept:
         echo(NO_HISTORY)
         return
     if found:
         print_table(runs_table(found))
     elif handler:
         warn_if_unknown(client, handler)
-    echo(_footer(len(found), last))
+    echo(_footer(len(found), last_page))
 
 
 def runs_table(runs: list[RunView]) -> Table:
     table = Table()
     for column in ("key", "handler", "state", "ended", "duration", "attempt", "node", "error"):
         table.add_column(column, no_wrap=column != "error")
-    for one in runs:
-        again = f" (retry at {moment(one.again_ms)})" if one.again_ms else ""
+    for run in runs:
+        retry = f" (retry at {local_time(run.again_ms)})" if run.again_ms else ""
         table.add_row(
-            str(one.key),
-            f"{one.handler} {one.kind}".strip(),
-            one.state,
-            moment(one.ended_ms),
-            seconds(one.run_s) if one.run_s else "",
-            str(one.attempt or ""),
-            one.node,
-            one.error + again,
+            str(run.key),
+            f"{run.handler} {run.kind}".strip(),
+            run.state,
+            local_time(run.ended_ms),
+            seconds(run.run_s) if run.run_s else "",
+            str(run.attempt or ""),
+            run.node,
+            run.error + retry,
         )
     return table
 
 
-def _newest(client: Client, chosen: TaskFilter, after: str, limit: int) -> tuple[list[RunView], HistoryPage]:
+def _newest(client: Client, task_filter: TaskFilter, after: str, limit: int) -> tuple[list[RunView], HistoryPage]:
     """Return the newest `limit` runs and the last page, whose `left_out` is the sum over all pages."""
     found: list[RunView] = []
     left_out = 0
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
         bar = progress.add_task("searching", total=None)
         while True:
-            page = next(client.history(chosen, cursor=after, limit=limit - len(found)))
+            page = next(client.history(task_filter, cursor=after, limit=limit - len(found)))
             found += page.runs
             left_out, after = left_out + page.left_out, page.cursor
             progress.update(bar, total=page.total, completed=page.looked)
@@ -124,17 +124,17 @@ def _newest(client: Client, chosen: TaskFilter, after: str, limit: int) -> tuple
                 return found, replace(page, left_out=left_out)
 
 
-def _footer(count: int, last: HistoryPage) -> str:
+def _footer(count: int, last_page: HistoryPage) -> str:
     runs = f"{count} runs" if count != 1 else "1 run"
     lines = [
-        f"{runs}, searched back to {moment(last.back_to_ms)}"
-        if last.back_to_ms
+        f"{runs}, searched back to {local_time(last_page.back_to_ms)}"
+        if last_page.back_to_ms
         else f"{runs}: no task has finished yet"
     ]
-    if last.left_out:
+    if last_page.left_out:
         lines.append(
-            f"{last.left_out} more succeeded in this period, but were not recorded individually because of high volume"
+            f"{last_page.left_out} more succeeded in this period, but were not recorded individually because of high volume"
         )
-    if last.cursor:
-        lines.append(f"for older runs, repeat the command with --after {last.cursor}")
+    if last_page.cursor:
+        lines.append(f"for older runs, repeat the command with --after {last_page.cursor}")
     return "\n".join(lines)

@@ -54,10 +54,10 @@ MOCK_BROKER = "librdkafka's in-process broker"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """The results of the demo. `--json` prints the verdict's fields first, and then the others in this order."""
+    """The results of the demo. `--json` prints the audit's fields first, and then the others in this order."""
 
     files: int
-    verdict: AuditResult
+    audit: AuditResult
     dead: int
     seconds_without_leader: float
     elapsed_s: float
@@ -65,12 +65,12 @@ class Report:
 
     @property
     def is_good(self) -> bool:
-        return self.verdict.nothing_lost and self.dead == 0 and self.verdict.submitted >= self.files
+        return self.audit.nothing_lost and self.dead == 0 and self.audit.submitted >= self.files
 
     def as_json(self) -> str:
         values = asdict(self)
-        verdict = values.pop("verdict")
-        return json_text.dumps(verdict | values)
+        audit = values.pop("audit")
+        return json_text.dumps(audit | values)
 
 
 class LeaderWatch:
@@ -102,14 +102,14 @@ class LeaderWatch:
 
     def _run(self) -> None:
         while not self._stopping.wait(VIEW_EVERY_S):
-            leads = False
+            has_leader = False
             with contextlib.suppress(QuorateError):
-                leads = any(view.is_leader for view in self._client.nodes())
+                has_leader = any(view.is_leader for view in self._client.nodes())
             now = time.monotonic()
-            if leads and self._leaderless_since is not None:
+            if has_leader and self._leaderless_since is not None:
                 self._without_s += now - self._leaderless_since
                 self._leaderless_since = None
-            elif not leads and self._leaderless_since is None:
+            elif not has_leader and self._leaderless_since is None:
                 self._leaderless_since = now
 
 
@@ -124,23 +124,23 @@ def demo(
     ] = None,
 ) -> None:
     """Run a sample job on a local cluster, kill the leader, and verify that no task is lost."""
-    notes = Console(stderr=True)
-    place = Path(tempfile.mkdtemp(prefix="quorate-demo-")) if directory is None else directory.resolve()
-    place.mkdir(parents=True, exist_ok=True)
+    console = Console(stderr=True)
+    folder = Path(tempfile.mkdtemp(prefix="quorate-demo-")) if directory is None else directory.resolve()
+    folder.mkdir(parents=True, exist_ok=True)
     is_good = False
     try:
-        report = _run(place, nodes, notes)
+        report = _run(folder, nodes, console)
         is_good = report.is_good
         if json:
             print(report.as_json())
         else:
             Console().print(_table(report))
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
-        notes.print(f"[red]The demo could not finish:[/red] {escape(str(error))}", soft_wrap=True)
+        console.print(f"[red]The demo could not finish:[/red] {escape(str(error))}", soft_wrap=True)
     if directory is None and is_good:
-        shutil.rmtree(place, ignore_errors=True)
+        shutil.rmtree(folder, ignore_errors=True)
     elif not is_good:
-        notes.print(f"The cluster's files and logs are kept in {place}", soft_wrap=True)
+        console.print(f"The cluster's files and logs are kept in {folder}", soft_wrap=True)
     raise typer.Exit(0 if is_good else 1)
 
 
@@ -150,24 +150,24 @@ def standard_library() -> list[Path]:
     return sorted(p for p in root.rglob("*.py") if "site-packages" not in p.parts and p.is_file())
 
 
-def _run(place: Path, nodes: int, notes: Console) -> Report:
+def _run(folder: Path, nodes: int, console: Console) -> Report:
     from quorate.cluster.kafka.queries.span_reader import read_record_keys
     from quorate.cluster.kafka.writing.producer import MockBroker  # other commands do not need Kafka
     from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
 
-    database = place / "effects.sqlite"
+    database = folder / "effects.sqlite"
     if database.exists():
         raise Unavailable(f"{database} is from an earlier demo: give an empty --directory")
     open_effects(database).close()
     files = standard_library()
-    with contextlib.ExitStack() as ended:  # always stops the nodes first, then the broker
-        broker: DevBroker | MockBroker = DevBroker(place / "broker")
-        ended.callback(lambda: broker.stop())
+    with contextlib.ExitStack() as cleanup:  # always stops the nodes first, then the broker
+        broker: DevBroker | MockBroker = DevBroker(folder / "broker")
+        cleanup.callback(lambda: broker.stop())
         try:
-            notes.print(f"Starting {APACHE_KAFKA} in {place} ...", soft_wrap=True)
+            console.print(f"Starting {APACHE_KAFKA} in {folder} ...", soft_wrap=True)
             kafka = broker.start()
         except BrokerError as error:
-            notes.print(
+            console.print(
                 f"[bold yellow]NOTICE: {APACHE_KAFKA} cannot be started: {escape(str(error))}[/bold yellow]\n"
                 f"Continuing with {MOCK_BROKER}, which implements the Kafka protocol but stores nothing on disk.",
                 soft_wrap=True,
@@ -175,27 +175,27 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
             broker.stop()
             broker = MockBroker([*all_topics(PREFIX), owner_topic(PREFIX)])
             kafka = broker.start()
-        for name in [each for each in os.environ if each.startswith(ENVIRONMENT)]:
+        for name in [variable for variable in os.environ if variable.startswith(ENVIRONMENT)]:
             del os.environ[name]  # these settings are for another broker; the demo's has no authentication
-        notes.print(f"Starting {nodes} nodes ...")
-        cluster = LocalCluster(place, nodes, HANDLERS, kafka=kafka, prefix=PREFIX)
-        ended.callback(cluster.down)
+        console.print(f"Starting {nodes} nodes ...")
+        cluster = LocalCluster(folder, nodes, HANDLERS, kafka=kafka, prefix=PREFIX)
+        cleanup.callback(cluster.down)
         addresses = {node["name"]: node["api"] for node in cluster.up()["nodes"]}
         with Client(",".join(addresses.values())) as client:
             started = time.monotonic()
-            keys, without_leader_s = _work(cluster, client, addresses, files, database, notes)
+            keys, without_leader_s = _run_job(cluster, client, addresses, files, database, console)
             elapsed_s = time.monotonic() - started
             submitted = read_record_keys(kafka, [tasks_topic(PREFIX)], timeout_s=READ_WITHIN_S)
             statuses = client.statuses(sorted(set(submitted) | set(keys)))
         executed = [status.key for status in statuses if status.state in (TaskState.DONE, TaskState.DEAD)]
         dead = [status for status in statuses if status.state is TaskState.DEAD]
         for status in dead[:DEAD_SHOWN_MAX]:
-            notes.print(
+            console.print(
                 f"[red]Task {status.key} is dead:[/red] {escape(printable(status.error or ''))}", soft_wrap=True
             )
         return Report(
             files=len(files),
-            verdict=audit_tasks(
+            audit=audit_tasks(
                 submitted=submitted, executed=executed, effects=_effects(database), dead=[status.key for status in dead]
             ),
             dead=len(dead),
@@ -205,13 +205,13 @@ def _run(place: Path, nodes: int, notes: Console) -> Report:
         )
 
 
-def _work(
+def _run_job(
     cluster: LocalCluster,
     client: Client,
     addresses: dict[str, str],
     files: Sequence[Path],
     database: Path,
-    notes: Console,
+    console: Console,
 ) -> tuple[list[int], float]:
     """Submit the tasks, kill and restart the leader, and wait. Return the keys and the seconds without a leader.
 
@@ -223,32 +223,32 @@ def _work(
         BarColumn(),
         MofNCompleteColumn(),
         TimeElapsedColumn(),
-        console=notes,
+        console=console,
         transient=True,
     ) as progress:
         keys = _submit(client, files, database, progress)
         bar = progress.add_task("executed", total=len(keys))
-        share = KILL_AT_SHARE if len(addresses) >= 3 else 2.0
-        if _follow(client, keys, progress, bar, until=share, deadline=deadline) or share > 1:
+        kill_at = KILL_AT_SHARE if len(addresses) >= 3 else 2.0  # above 1: too few nodes to kill one
+        if _show_progress(client, keys, progress, bar, until=kill_at, deadline=deadline) or kill_at > 1:
             return keys, 0.0
         leader = _leader(client)
         cluster.kill(leader)
         watch = LeaderWatch([api for name, api in addresses.items() if name != leader])
         watch.start()
         try:
-            notes.print(f"Killed the leader {leader} with SIGKILL after {share:.0%} of the tasks had finished.")
+            console.print(f"Killed the leader {leader} with SIGKILL after {kill_at:.0%} of the tasks had finished.")
             restart_at = time.monotonic() + RESTART_AFTER_S
             progress.update(bar, description=f"executed ([red]{leader} is down[/red])")
-            all_executed = _follow(client, keys, progress, bar, until=1.0, deadline=restart_at)
+            all_executed = _show_progress(client, keys, progress, bar, until=1.0, deadline=restart_at)
             time.sleep(max(0.0, restart_at - time.monotonic()))
             cluster.start_node(leader)
-            notes.print(f"Restarted {leader}.")
+            console.print(f"Restarted {leader}.")
             progress.update(bar, description=f"executed ({leader} is back)")
-            all_executed = all_executed or _follow(client, keys, progress, bar, until=1.0, deadline=deadline)
+            all_executed = all_executed or _show_progress(client, keys, progress, bar, until=1.0, deadline=deadline)
         finally:
             without_leader_s = watch.stop()
         if not all_executed:
-            notes.print(f"[red]Some tasks did not finish within {EXECUTED_WITHIN_S:g} s.[/red]")
+            console.print(f"[red]Some tasks did not finish within {EXECUTED_WITHIN_S:g} s.[/red]")
         return keys, without_leader_s
 
 
@@ -262,7 +262,7 @@ def _submit(client: Client, files: Sequence[Path], database: Path, progress: Pro
     return keys
 
 
-def _follow(
+def _show_progress(
     client: Client, keys: Sequence[int], progress: Progress, bar: TaskID, *, until: float, deadline: float
 ) -> bool:
     """Show progress until the fraction `until` is executed or the deadline passes. Return whether all are executed."""
@@ -297,18 +297,18 @@ def _effects(database: Path) -> list[int]:
 
 
 def _table(report: Report) -> Table:
-    verdict = report.verdict
+    audit = report.audit
     table = Table(title="Demo results", show_header=True)
     table.add_column("measure")
     table.add_column("value", justify="right")
     table.add_column("source", style="dim")
-    lost_style = "bold green" if verdict.nothing_lost else "bold red"
-    table.add_row("submitted", f"{verdict.submitted}", f"the records in {report.broker}")
-    table.add_row("executed", f"{verdict.executed}", "the ledger")
-    table.add_row("lost", f"[{lost_style}]{verdict.lost}[/]", "submitted but not executed")
-    table.add_row("effects", f"{verdict.effects}", "rows in the SQLite file")
-    table.add_row("duplicate effects", f"{verdict.doubled_effects}", "allowed: the handler is at-least-once")
-    table.add_row("executed without effect", f"{verdict.missing_effects}", "the ledger compared with the rows")
+    lost_style = "bold green" if audit.nothing_lost else "bold red"
+    table.add_row("submitted", f"{audit.submitted}", f"the records in {report.broker}")
+    table.add_row("executed", f"{audit.executed}", "the ledger")
+    table.add_row("lost", f"[{lost_style}]{audit.lost}[/]", "submitted but not executed")
+    table.add_row("effects", f"{audit.effects}", "rows in the SQLite file")
+    table.add_row("duplicate effects", f"{audit.doubled_effects}", "allowed: the handler is at-least-once")
+    table.add_row("executed without effect", f"{audit.missing_effects}", "the ledger compared with the rows")
     table.add_row("dead", f"{report.dead}", "the ledger")
     table.add_row("seconds without a leader", f"{report.seconds_without_leader:.2f}", "the surviving nodes")
     table.add_row("total seconds", f"{report.elapsed_s:.1f}", f"for {report.files} files")

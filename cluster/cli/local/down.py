@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import JsonOption, one_sentence
+from quorate.cluster.cli.outcome import JsonOption, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.local.local_cluster import LocalCluster
 
@@ -17,7 +17,7 @@ def down(
     json_output: JsonOption = False,
 ) -> None:
     """Stop the nodes and the broker of a local cluster. Its data is kept."""
-    with one_sentence():
+    with reporting_errors():
         ended = LocalCluster.attach(directory).down()
         if json_output:
             print_json({"ended": ended})

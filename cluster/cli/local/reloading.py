@@ -14,7 +14,7 @@ from quorate.cluster.values.views import HandlersView, SourceView
 from quorate.executor import Kind, SourceState
 
 RELOAD_S = 120.0
-LOOK_S = 0.1
+POLL_S = 0.1
 LIVE = (SourceState.READY, SourceState.ON_TRIAL)
 
 
@@ -29,8 +29,10 @@ def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> l
         if others := ",".join(filter(None, members.values())):
             clients.append(stack.enter_context(Client(others)))
         before = _views(clients)
-        expected = {name for name, view in before.items() if _reloaded(view, source)} | (members.keys() - before.keys())
-        views = _begin(clients, source)
+        expected = {name for name, view in before.items() if _affected_sources(view, source)} | (
+            members.keys() - before.keys()
+        )
+        views = _start_reload(clients, source)
         if missed := sorted(expected - views.keys()):
             raise Unavailable(
                 f"{', '.join(missed)} did not respond and may still run the old code: try again, with the address of "
@@ -42,7 +44,7 @@ def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> l
                 raise Unavailable(
                     f"the new code is not live on {', '.join(loading)} after {timeout_s:g} s: see `quorate handlers list`"
                 )
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
             views |= {name: view for name, view in _views(clients).items() if name in views}
         return list(views.values())
 
@@ -51,9 +53,13 @@ def require_live(views: Sequence[HandlersView], source: str) -> None:
     """Raise `QuorateError` if a node has rejected the new code."""
     nodes_by_error: dict[str, list[str]] = {}
     for view in views:
-        for one in _reloaded(view, source):
-            if one.newest and not one.is_loading and (one.version != one.newest or one.state not in LIVE):
-                nodes_by_error.setdefault(f"{one.name}: {' '.join(one.why.split())}", []).append(view.node)
+        for loaded in _affected_sources(view, source):
+            if (
+                loaded.newest
+                and not loaded.is_loading
+                and (loaded.version != loaded.newest or loaded.state not in LIVE)
+            ):
+                nodes_by_error.setdefault(f"{loaded.name}: {' '.join(loaded.why.split())}", []).append(view.node)
     if nodes_by_error:
         errors = (f"on {', '.join(nodes)}: {why}" for why, nodes in nodes_by_error.items())
         raise QuorateError(f"the new code is not live {'; '.join(errors)}")
@@ -61,7 +67,11 @@ def require_live(views: Sequence[HandlersView], source: str) -> None:
 
 def summary(views: Sequence[HandlersView], source: str) -> str:
     """Describe where the new code is live, after `require_live`. Nodes before 0.3.0 do not report the outcome."""
-    live = [view.node for view in views if all(one.newest and not one.is_loading for one in _reloaded(view, source))]
+    live = [
+        view.node
+        for view in views
+        if all(loaded.newest and not loaded.is_loading for loaded in _affected_sources(view, source))
+    ]
     parts = [f"the new code is live on {', '.join(live)}"] if live else []
     if others := [view.node for view in views if view.node not in live]:
         parts.append(f"reloading on {', '.join(others)}: see `quorate handlers list` for the result")
@@ -81,7 +91,7 @@ def _members(client: Client) -> dict[str, str]:
     return {peer.name or peer.peer: peer.api for peer in running.values()}
 
 
-def _begin(clients: Sequence[Client], source: str) -> dict[str, HandlersView]:
+def _start_reload(clients: Sequence[Client], source: str) -> dict[str, HandlersView]:
     views: dict[str, HandlersView] = {}
     refusals: list[Refused] = []
     for client in clients:
@@ -99,13 +109,17 @@ def _views(clients: Sequence[Client]) -> dict[str, HandlersView]:
 
 
 def _loading(views: dict[str, HandlersView], source: str) -> list[str]:
-    return [name for name, view in views.items() if any(one.is_loading for one in _reloaded(view, source))]
+    return [
+        name for name, view in views.items() if any(loaded.is_loading for loaded in _affected_sources(view, source))
+    ]
 
 
-def _reloaded(view: HandlersView, source: str) -> list[SourceView]:
+def _affected_sources(view: HandlersView, source: str) -> list[SourceView]:
     """Return the sources of a node that a reload applies to."""
     return [
-        one
-        for one in view.sources
-        if source in ("", one.name) and one.kind != Kind.REMOTE and one.state not in (SourceState.DISABLED, "refused")
+        loaded
+        for loaded in view.sources
+        if source in ("", loaded.name)
+        and loaded.kind != Kind.REMOTE
+        and loaded.state not in (SourceState.DISABLED, "refused")
     ]

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from quorate.cluster.cli.local.reloading import reload_everywhere, require_live, summary
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, ending, one_sentence
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.health import ledger_loss
@@ -22,7 +22,7 @@ from quorate.cluster.values.configuration.kafka_properties import kafka_access, 
 from quorate.cluster.values.errors import QuorateError
 from quorate.executor import Guarantee
 
-KAFKA_S = 8.0
+KAFKA_TIMEOUT_S = 8.0
 RELOAD_S = 30.0  # an import that hangs delays the next save for this long
 
 
@@ -74,13 +74,13 @@ def up(
     Starts only the parts that are not running yet, and returns when the cluster accepts tasks. With --reload,
     it then watches the handlers' files until Ctrl-C, which leaves the cluster running.
     """
-    with one_sentence():
+    with reporting_errors():
         modules = tuple(part.strip() for part in handlers.split(",") if part.strip())
         if kafka or kafka_config:  # report invalid properties once here, instead of in every node
             from quorate.cluster.kafka.access.access_check import connect
 
             access = kafka_access(kafka or "", kafka_config, properties_of_environment(os.environ))
-            connect(access, KAFKA_S)  # fail early, because nodes would keep waiting for Kafka
+            connect(access, KAFKA_TIMEOUT_S)  # fail early, because nodes would keep waiting for Kafka
             kafka = access.addresses
         cluster = LocalCluster(
             directory,
@@ -95,7 +95,7 @@ def up(
             voters=voters,
             take_over_topics=take_over_topics,
         )
-        chosen = {
+        explicit = {
             name: value
             for name, value in {
                 "nodes": nodes,
@@ -106,15 +106,15 @@ def up(
             }.items()
             if getattr(context.get_parameter_source(name), "name", "") == "COMMANDLINE"
         }
-        for sentence in cluster.without_effect(chosen):
-            echo(sentence, err=True)
+        for warning in cluster.without_effect(explicit):
+            echo(warning, err=True)
         was_running = _is_running(directory)
-        first = "" if kafka or has_kafka() else " (downloading Kafka first)"
-        echo(f"starting the cluster in {directory}{first} ...", err=True)
+        download_note = "" if kafka or has_kafka() else " (downloading Kafka first)"
+        echo(f"starting the cluster in {directory}{download_note} ...", err=True)
         try:
             description = cluster.up()
         except KeyboardInterrupt:
-            raise ending(
+            raise error_exit(
                 f"interrupted; processes that had started are still running: stop them with `quorate down --dir {directory}`",
                 EXIT_FAILED,
             ) from None

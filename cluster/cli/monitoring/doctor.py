@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
@@ -17,7 +17,7 @@ from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import MachineView
 
 
-@asks
+@with_client
 def doctor(client: Client, json_output: JsonOption = False) -> None:
     """Diagnose problems with nodes, settings, Kafka, clocks, disks, certificates and system limits.
 
@@ -31,24 +31,28 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
             "settings"
         )
     machines = client.machines()
-    say(diagnose(nodes, machines, datetime.now(UTC)), machines, json_output=json_output)
+    print_findings(diagnose(nodes, machines, datetime.now(UTC)), machines, json_output=json_output)
 
 
-def say(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_output: bool) -> None:
+def print_findings(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_output: bool) -> None:
     """Print the findings. Raises `typer.Exit` if any of them is an error."""
-    is_well = not any(one.is_wrong for one in findings)
+    is_healthy = not any(finding.is_wrong for finding in findings)
     if json_output:
-        told = {"is_well": is_well, "findings": list(map(asdict, findings)), "machines": list(map(asdict, machines))}
-        print_json(told)
+        report = {
+            "is_well": is_healthy,
+            "findings": list(map(asdict, findings)),
+            "machines": list(map(asdict, machines)),
+        }
+        print_json(report)
     else:
-        for one in findings:
-            echo(f"{'error  ' if one.is_wrong else 'warning'}  {one.about}: {one.sentence}")
-        wrong = sum(one.is_wrong for one in findings)
+        for finding in findings:
+            echo(f"{'error  ' if finding.is_wrong else 'warning'}  {finding.about}: {finding.sentence}")
+        errors = sum(finding.is_wrong for finding in findings)
         result = (
-            f"{counted(wrong, 'error')}, {counted(len(findings) - wrong, 'warning')}"
+            f"{counted(errors, 'error')}, {counted(len(findings) - errors, 'warning')}"
             if findings
             else "no problems found"
         )
         echo(f"checked {', '.join(one.node for one in machines)}: {result}")
-    if not is_well:
+    if not is_healthy:
         raise typer.Exit(EXIT_FAILED)

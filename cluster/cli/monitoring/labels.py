@@ -6,13 +6,13 @@ from dataclasses import asdict
 
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, seconds
 from quorate.cluster.cli.terminal import print_json, print_table
 from quorate.cluster.client.client import Client
 
 
-@asks
+@with_client
 def labels(client: Client, json_output: JsonOption = False) -> None:
     """Show the measured run time and assigned lane of each handler and kind."""
     rows = client.labels()

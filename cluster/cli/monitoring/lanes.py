@@ -9,8 +9,8 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption, moment, seconds
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, local_time, seconds
 from quorate.cluster.cli.terminal import print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Unavailable
@@ -20,7 +20,7 @@ LONGEST_SHOWN = 10
 MEBIBYTE = 1024 * 1024
 
 
-@asks
+@with_client
 def lanes(
     client: Client,
     why: Annotated[
@@ -68,15 +68,15 @@ def _runners(views: Sequence[LanesView]) -> Table:
     for title in ("node", "pid", "mode", "tasks", "state", "running/slots", "memory"):
         table.add_column(title, no_wrap=True)
     for view in views:
-        for one in view.runners:
+        for runner in view.runners:
             table.add_row(
                 view.node,
-                str(one.pid),
-                one.form,
-                "long" if one.is_long else "short",
-                one.state,
-                f"{one.running}/{one.slots}",
-                f"{one.rss_bytes / MEBIBYTE:.0f} MiB",
+                str(runner.pid),
+                runner.form,
+                "long" if runner.is_long else "short",
+                runner.state,
+                f"{runner.running}/{runner.slots}",
+                f"{runner.rss_bytes / MEBIBYTE:.0f} MiB",
             )
     return table
 
@@ -85,7 +85,7 @@ def _longest(views: Sequence[LanesView]) -> Table:
     table = Table(title="longest-running tasks")
     for title in ("task", "handler", "lane", "node", "running for"):
         table.add_column(title, no_wrap=True)
-    running = [(one, view.node) for view in views for one in view.longest]
+    running = [(task, view.node) for view in views for task in view.longest]
     for one, node in sorted(running, key=lambda row: row[0].running_s, reverse=True)[:LONGEST_SHOWN]:
         table.add_row(str(one.key), f"{one.handler} {one.kind}".rstrip(), one.lane, node, seconds(one.running_s))
     return table
@@ -95,8 +95,8 @@ def _backlog(backlog: Sequence[BacklogView]) -> Table:
     table = Table(title="cluster backlog")
     for title in ("lane", "unfinished tasks", "estimated work", ""):
         table.add_column(title, no_wrap=True)
-    for one in backlog:
-        table.add_row(one.lane, str(one.tasks), seconds(one.seconds), "paused" if one.paused else "")
+    for entry in backlog:
+        table.add_row(entry.lane, str(entry.tasks), seconds(entry.seconds), "paused" if entry.paused else "")
     return table
 
 
@@ -105,7 +105,11 @@ def _reasons(views: Sequence[LanesView]) -> Table:
     for title in ("time", "node", "subject", "decision"):
         table.add_column(title, no_wrap=True)
     table.add_column("reason")
-    rows = sorted((one.at_ms, view.node, one.subject, one.decision, one.why) for view in views for one in view.reasons)
+    rows = sorted(
+        (reason.at_ms, view.node, reason.subject, reason.decision, reason.why)
+        for view in views
+        for reason in view.reasons
+    )
     for at_ms, node, subject, decision, reason in rows:
-        table.add_row(moment(at_ms), node, subject, decision, reason)
+        table.add_row(local_time(at_ms), node, subject, decision, reason)
     return table

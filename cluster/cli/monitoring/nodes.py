@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import NO_NODE, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
@@ -20,7 +20,7 @@ from quorate.cluster.values.views import NodeView, PeerView
 EXPIRES_SOON = timedelta(days=30)
 
 
-@asks
+@with_client
 def nodes(
     client: Client,
     latency: Annotated[
@@ -75,17 +75,17 @@ def _matrix(views: Sequence[NodeView]) -> Table:
     table = Table(title="round trips in ms")
     for title in ("from", *names):
         table.add_column(title, no_wrap=True)
-    for one in names:
-        row = trips.get(one)
-        cells = ["does not answer" if row is None else _trip(row, one, other) for other in names]
-        table.add_row(one, *cells)
+    for source in names:
+        row = trips.get(source)
+        cells = ["does not answer" if row is None else _trip(row, source, target) for target in names]
+        table.add_row(source, *cells)
     return table
 
 
-def _trip(row: Mapping[str, PeerView], one: str, other: str) -> str:
-    if one == other or other not in row:
+def _trip(row: Mapping[str, PeerView], source: str, target: str) -> str:
+    if source == target or target not in row:
         return ""
-    peer = row[other]
+    peer = row[target]
     if not peer.connected:
         return "disconnected"
     return "connected" if peer.round_trip_ms is None else f"{peer.round_trip_ms:.1f}"

@@ -10,10 +10,10 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.failures.dead import arguments
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.failures.dead import decoded_arguments
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, moment, seconds
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, local_time, seconds
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.unfinished_pages import RUNNING, STATES, WAITING
@@ -25,7 +25,7 @@ queue = typer.Typer(no_args_is_help=True, help="Count and list waiting, running,
 
 
 @queue.command("counts")
-@asks
+@with_client
 def count_tasks(client: Client, json_output: JsonOption = False) -> None:
     """Show each handler's waiting and running tasks, the age of the oldest, and why a queue is not moving."""
     view = client.queues()
@@ -36,16 +36,16 @@ def count_tasks(client: Client, json_output: JsonOption = False) -> None:
     for column in ("waiting", "running", "in doubt", "oldest"):
         table.add_column(column, justify="right")
     table.add_column("reason")
-    for one in view.queues:
-        numbers = (str(one.waiting), str(one.running), str(one.in_doubt or ""))
-        table.add_row(one.handler, *numbers, _age(one.since_ms), one.detail)
+    for counts in view.queues:
+        numbers = (str(counts.waiting), str(counts.running), str(counts.in_doubt or ""))
+        table.add_row(counts.handler, *numbers, _age(counts.since_ms), counts.detail)
     print_table(table)
     if not view.is_complete:
         echo("some partitions are changing owners, so these counts may be out of date", err=True)
 
 
 @queue.command("list")
-@asks
+@with_client
 def list_tasks(
     client: Client,
     state: Annotated[
@@ -65,9 +65,9 @@ def list_tasks(
     """
     found, is_complete = list[UnfinishedView](), True
     while True:
-        left = limit - len(found)
+        remaining = limit - len(found)
         page = next(
-            client.unfinished(state, handler=handler, tenant=tenant, with_arguments=True, cursor=after, limit=left)
+            client.unfinished(state, handler=handler, tenant=tenant, with_arguments=True, cursor=after, limit=remaining)
         )
         found += page.tasks
         after, is_complete = page.cursor, is_complete and page.is_complete
@@ -75,15 +75,15 @@ def list_tasks(
             break
     page = replace(page, tasks=tuple(found), is_complete=is_complete)
     if json_output:
-        print_json({"tasks": list(map(_described, found)), "cursor": page.cursor, "is_complete": is_complete})
+        print_json({"tasks": list(map(_as_json, found)), "cursor": page.cursor, "is_complete": is_complete})
         return
     if not found and handler:
         warn_if_unknown(client, handler)
-    _say(page, state)
+    _print_page(page, state)
 
 
 @queue.command("run")
-@asks
+@with_client
 def run_now(client: Client, keys: KeysArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Run delayed or retrying tasks now, instead of at their due time.
 
@@ -91,23 +91,25 @@ def run_now(client: Client, keys: KeysArgument, who: WhoOption = None, json_outp
     """
     answers = client.run_now(keys, who=who)
     if json_output:
-        print_json([asdict(one) for one in answers])
+        print_json([asdict(answer) for answer in answers])
     else:
-        for one in answers:
-            echo(f"{one.key} unchanged: {one.error}" if one.error else f"{one.key} is due now")
-    if any(one.error for one in answers):
+        for answer in answers:
+            echo(f"{answer.key} unchanged: {answer.error}" if answer.error else f"{answer.key} is due now")
+    if any(answer.error for answer in answers):
         raise typer.Exit(EXIT_FAILED)
 
 
-def _say(page: UnfinishedPage, state: str) -> None:
+def _print_page(page: UnfinishedPage, state: str) -> None:
     if page.tasks:
         table = Table()
         when = {WAITING: "submitted", RUNNING: "running"}.get(state, "due")
         for column in ("key", "handler", when, "arguments", "last error"):
             table.add_column(column, no_wrap=column in ("key", when), overflow="fold")
-        for one in page.tasks:
-            error = f"attempt {one.failed_attempts}: {one.error}" if one.failed_attempts else ""
-            table.add_row(str(one.key), f"{one.handler} {one.kind}".strip(), _when(one), _call(one), error)
+        for task in page.tasks:
+            error = f"attempt {task.failed_attempts}: {task.error}" if task.failed_attempts else ""
+            table.add_row(
+                str(task.key), f"{task.handler} {task.kind}".strip(), _when(task), _format_arguments(task), error
+            )
         print_table(table)
     echo(counted(len(page.tasks), f"{state} task"))
     if page.cursor:
@@ -116,17 +118,17 @@ def _say(page: UnfinishedPage, state: str) -> None:
         echo("tasks may be missing: a node did not respond, or there are too many delayed tasks to search", err=True)
 
 
-def _when(one: UnfinishedView) -> str:
-    return f"{_age(one.started_ms)} on {one.node}" if one.node else moment(one.due_ms or one.submitted_ms)
+def _when(task: UnfinishedView) -> str:
+    return f"{_age(task.started_ms)} on {task.node}" if task.node else local_time(task.due_ms or task.submitted_ms)
 
 
 def _age(since_ms: int) -> str:
     return seconds(time.time() - since_ms / 1000) if since_ms else ""
 
 
-def _call(one: UnfinishedView) -> str:
+def _format_arguments(task: UnfinishedView) -> str:
     """Format the arguments as in a call, such as `1, to="a"`."""
-    found = arguments(one.arguments)
+    found = decoded_arguments(task.arguments)
     if not isinstance(found, dict):
         return found or "(too large to list)"
     named = [("", value) for value in found["args"]] + [(f"{name}=", value) for name, value in found["kwargs"].items()]
@@ -134,5 +136,5 @@ def _call(one: UnfinishedView) -> str:
     return text if len(text) <= ARGUMENTS_CHARACTERS_MAX else f"{text[:ARGUMENTS_CHARACTERS_MAX]}..."
 
 
-def _described(one: UnfinishedView) -> dict[str, Any]:
-    return asdict(one) | {"arguments": arguments(one.arguments)}
+def _as_json(task: UnfinishedView) -> dict[str, Any]:
+    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}

@@ -17,8 +17,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, moment, seconds
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, local_time, seconds
 from quorate.cluster.cli.terminal import PlainConsole, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.activity import Activity, ClusterSample, activity
@@ -26,11 +26,11 @@ from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import RunView, TaskFilter
 
 RUNS_MAX = 100
-LINES_OF_REST = 5  # the headings and one blank line at the bottom
+FIXED_LINES = 5  # the headings and one blank line at the bottom
 MEBIBYTE = 1 << 20
 
 
-@asks
+@with_client
 def top(
     client: Client,
     every_s: Annotated[float, duration_option("--every", "Refresh interval, at least 0.2s.", least_s=0.2)] = 2.0,
@@ -44,26 +44,26 @@ def top(
 
     Press q or Ctrl-C to quit. With --json, prints one line per refresh.
     """
-    before = _look(client, failures)
+    before = _snapshot(client, failures)
     if json_output:
         for _ in range(looks) if looks else count():
             time.sleep(every_s)
-            now = _look(client, failures)
+            now = _snapshot(client, failures)
             print_json(asdict(activity(before, now)))
             before = now
         return
     console = PlainConsole()
-    with _keys() as pressed, Live(console=console, screen=console.is_terminal, auto_refresh=False) as live:
-        live.update(_picture(activity(before, before), console.height), refresh=True)
+    with _keyboard() as wait_for_key, Live(console=console, screen=console.is_terminal, auto_refresh=False) as live:
+        live.update(_render(activity(before, before), console.height), refresh=True)
         for _ in range(looks) if looks else count():
-            if pressed(every_s) == "q":
+            if wait_for_key(every_s) == "q":
                 return
-            now = _look(client, failures)
-            live.update(_picture(activity(before, now), console.height), refresh=True)
+            now = _snapshot(client, failures)
+            live.update(_render(activity(before, now), console.height), refresh=True)
             before = now
 
 
-def _look(client: Client, failures: bool) -> ClusterSample:
+def _snapshot(client: Client, failures: bool) -> ClusterSample:
     """Take a snapshot of the cluster. Raises `Unavailable` if no node answers."""
     nodes = client.nodes()
     if not nodes:
@@ -78,40 +78,40 @@ def _look(client: Client, failures: bool) -> ClusterSample:
     return ClusterSample(at_s=time.monotonic(), nodes=nodes, lanes=client.lanes(), runs=runs)
 
 
-def _picture(now: Activity, height: int) -> Group:
+def _render(now: Activity, height: int) -> Group:
     head = Text(f"{now.ended_per_s:.0f} finished/s, {now.failed_per_s:.0f} failed/s    {time.strftime('%H:%M:%S')}")
-    room = max(3, height - LINES_OF_REST - len(now.nodes) - len(now.backlog) - len(now.needs))
-    return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, room))
+    max_rows = max(3, height - FIXED_LINES - len(now.nodes) - len(now.backlog) - len(now.needs))
+    return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, max_rows))
 
 
 def _nodes(now: Activity) -> Table:
     table = _table("node", "state", "finished/s", "running/slots", "queued", "processes", "memory")
-    for one in now.nodes:
+    for node in now.nodes:
         table.add_row(
-            one.name + (" (leader)" if one.is_leader else ""),
-            one.state,
-            f"{one.ended_per_s:.0f}",
-            f"{one.running}/{one.slots}",
-            str(one.queued),
-            str(one.processes),
-            f"{one.memory_bytes // MEBIBYTE} MiB",
+            node.name + (" (leader)" if node.is_leader else ""),
+            node.state,
+            f"{node.ended_per_s:.0f}",
+            f"{node.running}/{node.slots}",
+            str(node.queued),
+            str(node.processes),
+            f"{node.memory_bytes // MEBIBYTE} MiB",
         )
     return table
 
 
 def _backlog(now: Activity) -> Table:
     table = _table("lane", "unfinished tasks", "estimated work", "")
-    for one in now.backlog:
-        table.add_row(one.lane, str(one.tasks), seconds(one.seconds), "paused" if one.paused else "")
+    for entry in now.backlog:
+        table.add_row(entry.lane, str(entry.tasks), seconds(entry.seconds), "paused" if entry.paused else "")
     return table
 
 
-def _runs(now: Activity, room: int) -> Table:
+def _runs(now: Activity, max_rows: int) -> Table:
     table = _table("ended", "key", "handler", "state", "duration", "node", "error")
-    for run in now.runs[:room]:
+    for run in now.runs[:max_rows]:
         ran = seconds(run.run_s) if run.run_s else ""
         handler = f"{run.handler} {run.kind}".rstrip()
-        table.add_row(moment(run.ended_ms), str(run.key), handler, run.state, ran, run.node, run.error)
+        table.add_row(local_time(run.ended_ms), str(run.key), handler, run.state, ran, run.node, run.error)
     return table
 
 
@@ -128,7 +128,7 @@ def _no_key(timeout_s: float) -> str:
 
 
 @contextmanager
-def _keys() -> Iterator[Callable[[float], str]]:
+def _keyboard() -> Iterator[Callable[[float], str]]:
     """Yield a function that waits for a key press and returns it, or "" on timeout. Without a terminal it sleeps."""
     try:
         import termios

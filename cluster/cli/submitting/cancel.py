@@ -9,21 +9,21 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE, JsonOption, SomeKeysArgument, TimeoutOption
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE, JsonOption, OptionalKeysArgument, TimeoutOption
 from quorate.cluster.cli.submitting.task_file import submitted_keys
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import Cancellation, CancelState
 
-TOLD_MAX = 20  # further tasks are only counted
+LISTED_MAX = 20  # further tasks are only counted
 
 
-@asks
+@with_client
 def cancel(
     client: Client,
-    keys: SomeKeysArgument = None,
+    keys: OptionalKeysArgument = None,
     kill: Annotated[
         bool, typer.Option("--kill", help="Kill the worker if a running task has not stopped after one second.")
     ] = False,
@@ -43,33 +43,37 @@ def cancel(
     wanted = submitted_keys(file) if file is not None else keys or []
     answers = client.cancel(wanted, kill=kill, timeout_s=timeout_s)
     if json_output:
-        print_json([{**asdict(one), "state": one.state.value} for one in answers])
+        print_json([{**asdict(cancellation), "state": cancellation.state.value} for cancellation in answers])
     else:
-        _say(answers)
-    if any(one.state is CancelState.UNSURE for one in answers):
+        _print_cancellations(answers)
+    if any(cancellation.state is CancelState.UNSURE for cancellation in answers):
         raise typer.Exit(EXIT_UNAVAILABLE)
     if not all(answers):
         raise typer.Exit(EXIT_FAILED)
 
 
-def _say(answers: list[Cancellation]) -> None:
-    told = answers if len(answers) <= TOLD_MAX else [one for one in answers if not one][:TOLD_MAX]
-    for one in told:
-        echo(sentence(one))
-    if len(answers) > TOLD_MAX:
-        counts = Counter(one.state for one in answers)
+def _print_cancellations(answers: list[Cancellation]) -> None:
+    listed = (
+        answers
+        if len(answers) <= LISTED_MAX
+        else [cancellation for cancellation in answers if not cancellation][:LISTED_MAX]
+    )
+    for cancellation in listed:
+        echo(describe_cancellation(cancellation))
+    if len(answers) > LISTED_MAX:
+        counts = Counter(cancellation.state for cancellation in answers)
         echo(", ".join(f"{counts[state]} {state.value}" for state in CancelState if counts[state]))
 
 
-def sentence(one: Cancellation) -> str:
+def describe_cancellation(cancellation: Cancellation) -> str:
     """Describe the result of a cancellation in one line."""
-    match one.state:
-        case CancelState.CANCELLED if one.node:
-            more = f": it was interrupted on {one.node} and may have had part of its effect"
-        case CancelState.CANCELLED if one.attempt:
-            more = f": it had been attempted up to {counted(one.attempt, 'time')}"
+    match cancellation.state:
+        case CancelState.CANCELLED if cancellation.node:
+            detail = f": it was interrupted on {cancellation.node} and may have had part of its effect"
+        case CancelState.CANCELLED if cancellation.attempt:
+            detail = f": it had been attempted up to {counted(cancellation.attempt, 'time')}"
         case CancelState.RUNNING:
-            more = f" on {one.node}: asked to stop; wait for it with `quorate wait {one.key}`, or force it with --kill"
+            detail = f" on {cancellation.node}: asked to stop; wait for it with `quorate wait {cancellation.key}`, or force it with --kill"
         case _:
-            more = f": {one.why}" if one.why else ""
-    return f"{one.key} {one.state.value}{more}"
+            detail = f": {cancellation.why}" if cancellation.why else ""
+    return f"{cancellation.key} {cancellation.state.value}{detail}"

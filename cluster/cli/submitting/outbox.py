@@ -10,10 +10,10 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.failures.dead import arguments
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.failures.dead import decoded_arguments
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
-from quorate.cluster.cli.outcome import JsonOption, moment, one_sentence
+from quorate.cluster.cli.outcome import JsonOption, local_time, reporting_errors
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector, what_failed
@@ -44,7 +44,7 @@ outbox = typer.Typer(no_args_is_help=True, help="Relay and manage tasks in a tra
 
 
 @outbox.command()
-@asks
+@with_client
 def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, log: LogOption = LogForm.TEXT) -> None:
     """Run the relay, which submits committed outbox rows, until SIGTERM or Ctrl-C.
 
@@ -57,7 +57,7 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
 
 
 @outbox.command("list")
-@asks
+@with_client
 def list_refused(
     client: Client, database: DatabaseOption, table: TableOption = TABLE, json_output: JsonOption = False
 ) -> None:
@@ -65,19 +65,21 @@ def list_refused(
     with _connected(database, table) as connection:
         found = Outbox(client, table=table).refused(connection)
     if json_output:
-        print_json([asdict(one) | {"arguments": arguments(one.arguments)} for one in found])
+        print_json([asdict(row) | {"arguments": decoded_arguments(row.arguments)} for row in found])
         return
-    shown = Table(title=f"{len(found)} refused tasks" if found else "no refused tasks")
+    output = Table(title=f"{len(found)} refused tasks" if found else "no refused tasks")
     for column in ("id", "key", "handler", "submitted", "next try", "error"):
-        shown.add_column(column, no_wrap=column != "error")
-    for one in found:
-        next_try = "manual retry only" if one.try_ms is None else moment(one.try_ms)
-        shown.add_row(one.id, str(one.task_key or ""), one.handler, moment(one.submitted_ms), next_try, str(one.error))
-    print_table(shown)
+        output.add_column(column, no_wrap=column != "error")
+    for row in found:
+        next_try = "manual retry only" if row.try_ms is None else local_time(row.try_ms)
+        output.add_row(
+            row.id, str(row.task_key or ""), row.handler, local_time(row.submitted_ms), next_try, str(row.error)
+        )
+    print_table(output)
 
 
 @outbox.command()
-@asks
+@with_client
 def retry(
     client: Client,
     database: DatabaseOption,
@@ -87,15 +89,15 @@ def retry(
 ) -> None:
     """Have the relay submit refused tasks again."""
     with _connected(database, table) as connection:
-        of = Outbox(client, table=table)
-        chosen = _chosen(of, connection, ids, all_of_them)
-        of.retry(connection, chosen)
+        task_outbox = Outbox(client, table=table)
+        selected = _selected_ids(task_outbox, connection, ids, all_of_them)
+        task_outbox.retry(connection, selected)
         connection.commit()
-    echo(f"{counted(len(chosen), 'task')} will be resubmitted")
+    echo(f"{counted(len(selected), 'task')} will be resubmitted")
 
 
 @outbox.command()
-@asks
+@with_client
 def discard(
     client: Client,
     database: DatabaseOption,
@@ -105,25 +107,25 @@ def discard(
 ) -> None:
     """Delete refused tasks from the outbox without running them."""
     with _connected(database, table) as connection:
-        of = Outbox(client, table=table)
-        chosen = _chosen(of, connection, ids, all_of_them)
-        of.discard(connection, chosen)
+        task_outbox = Outbox(client, table=table)
+        selected = _selected_ids(task_outbox, connection, ids, all_of_them)
+        task_outbox.discard(connection, selected)
         connection.commit()
-    echo(f"{counted(len(chosen), 'task')} discarded")
+    echo(f"{counted(len(selected), 'task')} discarded")
 
 
 @outbox.command()
 def sql(table: TableOption = TABLE) -> None:
     """Print the SQL statement that creates the outbox table, for use in a migration."""
-    with one_sentence():
+    with reporting_errors():
         echo(f"{OutboxTable(table).create};")
 
 
-def _chosen(of: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:
+def _selected_ids(task_outbox: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:
     """Return the selected IDs. Raises `Refused` for an unknown ID, so that a typo is not reported as a success."""
     if not ids and not all_of_them:
         raise Refused("no tasks selected: give IDs from `quorate outbox list`, or --all")
-    refused = [one.id for one in of.refused(connection)]
+    refused = [row.id for row in task_outbox.refused(connection)]
     if missing := sorted(set(ids or ()) - set(refused)):
         raise Refused(f"no refused task has the ID {missing[0][:40]!r}: see `quorate outbox list`")
     return ids or refused
@@ -136,6 +138,6 @@ def _connected(database: str, table: str) -> Generator[Any, None, None]:
         with closing(connect()) as connection:
             yield connection
     except Exception as error:
-        if not any(each.__name__ == "Error" for each in type(error).__mro__):  # base class of driver errors (PEP 249)
+        if not any(base.__name__ == "Error" for base in type(error).__mro__):  # base class of driver errors (PEP 249)
             raise
         raise Unavailable(f"database error: {what_failed(error, table)}") from None

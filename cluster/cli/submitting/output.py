@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeyArgument, ending
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeyArgument, error_exit
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 
 
-@asks
+@with_client
 def output(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
     """Show what a task printed and logged.
 
@@ -22,6 +22,6 @@ def output(client: Client, key: KeyArgument, json_output: JsonOption = False) ->
     elif view is not None:
         echo(view.text, nl=not view.text.endswith("\n"))
     if view is None:
-        raise ending(
+        raise error_exit(
             f"no output for task {key}: it wrote nothing, has not finished, or finished too long ago", EXIT_FAILED
         )

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, KeyArgument, TimeoutOption
 from quorate.cluster.cli.terminal import print_json
 from quorate.cluster.client.client import Client
 
 
-@asks
+@with_client
 def result(client: Client, key: KeyArgument, timeout_s: TimeoutOption = 60.0, json_output: JsonOption = False) -> None:
     """Wait for a task and print its return value as JSON.
 

@@ -10,8 +10,8 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks, asks_with
-from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, moment, seconds
+from quorate.cluster.cli.cluster_command import with_client, with_client_reserving
+from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, local_time, seconds
 from quorate.cluster.cli.submitting.json_input import parse_arguments
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
@@ -33,7 +33,7 @@ schedule = typer.Typer(no_args_is_help=True, help="Manage periodic tasks: cron, 
 
 
 @schedule.command("add")
-@asks
+@with_client
 def add_schedule(
     client: Client,
     name: NameArgument,
@@ -125,12 +125,12 @@ def add_schedule(
 
 
 @schedule.command("list")
-@asks
+@with_client
 def list_schedules(client: Client, json_output: JsonOption = False) -> None:
     """List all schedules and their next fire times."""
     views = client.schedules.list(coming=1)
     if json_output:
-        print_json([_plain(view) for view in views])
+        print_json([_as_json(view) for view in views])
         return
     if not views:
         echo("no schedules")
@@ -139,18 +139,18 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
     for column in ("name", "handler", "when", "next", "fired", "last"):
         table.add_column(column, no_wrap=True)
     for view in views:
-        last = f"{moment(view.last_ms)} (task {view.last_key})" if view.last_key else ""
+        last = f"{local_time(view.last_ms)} (task {view.last_key})" if view.last_key else ""
         table.add_row(view.name, view.handler, _when(view), _next(view), str(view.fired), last)
     print_table(table)
 
 
 @schedule.command()
-@asks
+@with_client
 def show(client: Client, name: NameArgument, json_output: JsonOption = False) -> None:
     """Show a schedule's settings, last firing and next fire times."""
-    view = _one(client, name, COMING)
+    view = _find_schedule(client, name, COMING)
     if json_output:
-        print_json(_plain(view))
+        print_json(_as_json(view))
         return
     rows: list[tuple[str, object]] = [
         ("handler", view.handler),
@@ -164,21 +164,21 @@ def show(client: Client, name: NameArgument, json_output: JsonOption = False) ->
         ("priority", view.priority),
         ("guarantee", view.guarantee),
         ("time argument", view.time_argument),
-        ("changed", f"{moment(view.changed_ms)} by {view.who}"),
+        ("changed", f"{local_time(view.changed_ms)} by {view.who}"),
         ("fired", f"{view.fired} ({view.waiting} not yet stored in Kafka)" if view.waiting else view.fired),
-        ("last", f"{moment(view.last_ms)} (task {view.last_key})" if view.last_key else ""),
+        ("last", f"{local_time(view.last_ms)} (task {view.last_key})" if view.last_key else ""),
         ("last skipped", _skipped(view)),
         ("next", "\n".join(view.coming) or _next(view)),
     ]
     table = Table(title=view.name, show_header=False)
-    for what, value in rows:
+    for label, value in rows:
         if value != "":
-            table.add_row(what, str(value))
+            table.add_row(label, str(value))
     print_table(table)
 
 
 @schedule.command("next")
-@asks
+@with_client
 def next_times(
     client: Client,
     name: NameArgument,
@@ -186,17 +186,17 @@ def next_times(
     json_output: JsonOption = False,
 ) -> None:
     """Print a schedule's next fire times, in its time zone."""
-    view = _one(client, name, count)
+    view = _find_schedule(client, name, count)
     if json_output:
         print_json(view.coming)
     elif view.coming:
-        echo("\n".join(f"{one}  {view.zone}" for one in view.coming))
+        echo("\n".join(f"{fire_time}  {view.zone}" for fire_time in view.coming))
     else:
         echo(_next(view))
 
 
 @schedule.command()
-@asks
+@with_client
 def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Pause a schedule.
 
@@ -207,7 +207,7 @@ def pause(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 
 
 @schedule.command()
-@asks
+@with_client
 def resume(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Resume a paused schedule."""
     client.schedules.resume(name, who=who)
@@ -215,7 +215,7 @@ def resume(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 
 
 @schedule.command()
-@asks_with(keys_block=1)
+@with_client_reserving(keys_block=1)
 def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Run a schedule's task now, in addition to its regular firings, and print the task's key."""
     key = client.schedules.run(name, who=who).key
@@ -226,14 +226,14 @@ def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: 
 
 
 @schedule.command()
-@asks
+@with_client
 def remove(client: Client, name: NameArgument, who: WhoOption = None) -> None:
     """Remove a schedule. Tasks that it has already created still run."""
     client.schedules.remove(name, who=who)
     echo(f"{name} is removed")
 
 
-def _one(client: Client, name: str, coming: int) -> ScheduleView:
+def _find_schedule(client: Client, name: str, coming: int) -> ScheduleView:
     views = client.schedules.list(name, coming=coming)
     if not views:
         raise Refused(f"there is no schedule {name!r}: see `quorate schedule list`")
@@ -257,8 +257,8 @@ def _next(view: ScheduleView) -> str:
 def _skipped(view: ScheduleView) -> str:
     if not view.skipped:
         return ""
-    until = f" until {moment(view.skipped_before_ms)}" if view.skipped_before_ms > view.skipped_from_ms + 1 else ""
-    return f"{moment(view.skipped_from_ms)}{until}: {SKIPPED.get(view.skipped, view.skipped)}"
+    until = f" until {local_time(view.skipped_before_ms)}" if view.skipped_before_ms > view.skipped_from_ms + 1 else ""
+    return f"{local_time(view.skipped_from_ms)}{until}: {SKIPPED.get(view.skipped, view.skipped)}"
 
 
 def _arguments(view: ScheduleView) -> Sequence[Any] | dict[str, Any]:
@@ -266,5 +266,5 @@ def _arguments(view: ScheduleView) -> Sequence[Any] | dict[str, Any]:
     return [*args, kwargs] if args and kwargs else args or kwargs or []
 
 
-def _plain(view: ScheduleView) -> dict[str, Any]:
+def _as_json(view: ScheduleView) -> dict[str, Any]:
     return {**asdict(view), "arguments": _arguments(view)}

@@ -6,8 +6,8 @@ from dataclasses import asdict
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
-from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, SomeKeysArgument, moment
+from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, OptionalKeysArgument, local_time
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.health import health
@@ -15,8 +15,8 @@ from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 
 
-@asks
-def status(client: Client, keys: SomeKeysArgument = None, json_output: JsonOption = False) -> None:
+@with_client
+def status(client: Client, keys: OptionalKeysArgument = None, json_output: JsonOption = False) -> None:
     """Show the state of tasks, or the health of the cluster.
 
     A task is unknown, delayed, waiting, running (with its progress), retrying, in doubt, done, dead, cancelled or
@@ -26,18 +26,18 @@ def status(client: Client, keys: SomeKeysArgument = None, json_output: JsonOptio
     no leader, or a task is in doubt.
     """
     if not keys:
-        _say_health(client, json_output)
+        _print_health(client, json_output)
         return
     statuses = client.statuses(keys)
     if json_output:
-        described = [describe(one) for one in statuses]
+        described = [status_json(task) for task in statuses]
         print_json(described[0] if len(described) == 1 else described)
         return
-    for one in statuses:
-        echo(sentence(one))
+    for task in statuses:
+        echo(status_line(task))
 
 
-def _say_health(client: Client, json_output: bool) -> None:
+def _print_health(client: Client, json_output: bool) -> None:
     found = health(client.nodes())
     if json_output:
         print_json(asdict(found))
@@ -47,52 +47,52 @@ def _say_health(client: Client, json_output: bool) -> None:
         raise typer.Exit(EXIT_FAILED)
 
 
-def sentence(one: TaskStatus) -> str:
-    where = f" on {one.node}" if one.node and one.state is TaskState.RUNNING else ""
-    line = _line(one)
-    return f"{one.key} {one.state.value}{where}" + (f": {line}" if line else "")
+def status_line(task: TaskStatus) -> str:
+    where = f" on {task.node}" if task.node and task.state is TaskState.RUNNING else ""
+    line = _details(task)
+    return f"{task.key} {task.state.value}{where}" + (f": {line}" if line else "")
 
 
-def describe(one: TaskStatus) -> dict[str, object]:
-    told = None if one.progress is None else asdict(one.progress)
+def status_json(task: TaskStatus) -> dict[str, object]:
+    progress = None if task.progress is None else asdict(task.progress)
     return {
-        "key": one.key,
-        "state": one.state.value,
-        "error": one.error,
-        "node": one.node,
-        "progress": told,
-        "attempt": one.attempt,
-        "session": one.session,
-        "due_ms": one.due_ms,
-        "when_due": one.when_due,
-        "traceback": one.traceback,
+        "key": task.key,
+        "state": task.state.value,
+        "error": task.error,
+        "node": task.node,
+        "progress": progress,
+        "attempt": task.attempt,
+        "session": task.session,
+        "due_ms": task.due_ms,
+        "when_due": task.when_due,
+        "traceback": task.traceback,
     }
 
 
-def _line(one: TaskStatus) -> str:
+def _details(task: TaskStatus) -> str:
     """Return the details to print after a task's state."""
-    whose = f"session {one.session}" + (f" on {one.node}" if one.node else "")
-    match one.state:
+    owner = f"session {task.session}" + (f" on {task.node}" if task.node else "")
+    match task.state:
         case TaskState.RUNNING:
-            claimed = f"attempt {one.attempt}, claimed by session {one.session}" if one.attempt else ""
-            return ", ".join(filter(None, (_far(one.progress) if one.progress else "", claimed)))
+            claimed = f"attempt {task.attempt}, claimed by session {task.session}" if task.attempt else ""
+            return ", ".join(filter(None, (_progress_text(task.progress) if task.progress else "", claimed)))
         case TaskState.DELAYED:
-            return _then(one)
+            return _due_text(task)
         case TaskState.RETRYING:
-            why = f" ({one.error})" if one.error else ""
-            return f"attempt {one.attempt} failed{why}" + (f", {_then(one)}" if one.due_ms else "")
+            why = f" ({task.error})" if task.error else ""
+            return f"attempt {task.attempt} failed{why}" + (f", {_due_text(task)}" if task.due_ms else "")
         case TaskState.IN_DOUBT:
-            return f"{one.error} (attempt {one.attempt}, {whose})"
-        case TaskState.WAITING if one.attempt:
-            return f"attempt {one.attempt} of {whose} has ended; no node has taken the task over yet"
-    return one.error or ""
+            return f"{task.error} (attempt {task.attempt}, {owner})"
+        case TaskState.WAITING if task.attempt:
+            return f"attempt {task.attempt} of {owner} has ended; no node has taken the task over yet"
+    return task.error or ""
 
 
-def _then(one: TaskStatus) -> str:
-    then = "runs" if one.when_due == WhenDue.RUN else "is queued again"
-    return f"{then} at {moment(one.due_ms)}"
+def _due_text(task: TaskStatus) -> str:
+    action = "runs" if task.when_due == WhenDue.RUN else "is queued again"
+    return f"{action} at {local_time(task.due_ms)}"
 
 
-def _far(told: ProgressView) -> str:
-    share = f" of {told.total:g} ({told.done / told.total:.0%})" if told.total else ""
-    return f"{told.done:g}{share} {told.note}".rstrip()
+def _progress_text(progress: ProgressView) -> str:
+    share = f" of {progress.total:g} ({progress.done / progress.total:.0%})" if progress.total else ""
+    return f"{progress.done:g}{share} {progress.note}".rstrip()

@@ -24,8 +24,8 @@ from quorate.cluster.cli.outcome import (
     JsonOption,
     client_for,
     duration_option,
-    ending,
-    one_sentence,
+    error_exit,
+    reporting_errors,
 )
 from quorate.cluster.cli.submitting.json_input import parse_arguments
 from quorate.cluster.cli.submitting.task_file import TaskFile, Totals
@@ -80,9 +80,9 @@ def submit(
     Returns when Kafka has stored the tasks. If the --unique value is taken, prints the existing task's key and
     reports the duplicate on stderr.
     """
-    with one_sentence():
+    with reporting_errors():
         if file is not None:
-            _refuse_beside_file(
+            _refuse_with_file(
                 {
                     "--args": args != "[]",
                     "--kind": kind,
@@ -136,9 +136,9 @@ def submit(
             )
 
 
-def _refuse_beside_file(options: Mapping[str, object]) -> None:
-    for option, given in options.items():
-        if given:
+def _refuse_with_file(options: Mapping[str, object]) -> None:
+    for option, is_set in options.items():
+        if is_set:
             raise SettingsError(f"{option} and --file were both given: set the option on each task in the file")
 
 
@@ -173,7 +173,7 @@ def _report(totals: Totals, tasks: TaskFile, *, json_output: bool) -> None:
             )
     if totals.refused:
         number, error = totals.refused[0]
-        raise ending(
+        raise error_exit(
             f"{counted(totals.refused_count, 'task')} refused, the first at {tasks.unit} {number}: {error}; "
             "all others were submitted, so correct only the refused tasks, in a new file",
             EXIT_REFUSED,

@@ -1,7 +1,7 @@
 """Submits a file of tasks so that an interrupted submit can be resumed without creating duplicates.
 
 A journal, `tasks.jsonl.quorate`, is kept next to `tasks.jsonl`. It starts with the file's digest. Each batch adds a
-"drawn" record with its keys, which is synced before the batch is sent, and an "acknowledged" record afterward. An
+"drawn" record with its reserved keys, synced before the batch is sent, and an "acknowledged" record afterward. An
 interrupted batch is sent again with the same keys, so it creates the same tasks. If a line's `unique` value was already
 taken, the "acknowledged" record holds the key of the existing task.
 """
@@ -27,8 +27,8 @@ from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor.text.text_files import UnreadableFile, decode_text, read_file
 
 BATCH_TASKS = 500  # about 0.1 s per batch: frequent progress updates, but few Raft round trips
-NOT_NOW = ("unavailable", "resource-exhausted")
-LINES_TOLD_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
+RETRYABLE_CODES = ("unavailable", "resource-exhausted")
+REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
 
 
 @dataclass(slots=True, kw_only=True)
@@ -36,7 +36,7 @@ class Totals:
     """The counts for the final report.
 
     `resumed` counts the tasks that earlier runs submitted, and `bound` the lines whose unique value was taken.
-    `bound_lines` holds (line, existing key) and `refused` holds (line, error), each limited to `LINES_TOLD_MAX`.
+    `bound_lines` holds (line, existing key) and `refused` holds (line, error), each limited to `REPORTED_LINES_MAX`.
     """
 
     submitted: int = 0
@@ -85,7 +85,7 @@ class TaskFile:
         self._digest = hashlib.sha256(content + (default_handler or "").encode()).hexdigest()
         self._tasks = [(number, self._parse(f"{path} {self.unit} {number}", record)) for number, record in records]
         self.count = len(self._tasks)
-        self._drawn: dict[int, list[int]] = {}
+        self._reserved_keys: dict[int, list[int]] = {}  # by the index of the batch's first task
         self._acknowledged: set[int] = set()
         self._refused: list[tuple[int, str]] = []  # by earlier runs
         self._load()
@@ -93,12 +93,12 @@ class TaskFile:
     @property
     def acknowledged(self) -> int:
         """The number of tasks in the batches that earlier runs completed."""
-        return sum(len(self._drawn[start]) for start in self._acknowledged)
+        return sum(len(self._reserved_keys[start]) for start in self._acknowledged)
 
     def __enter__(self) -> TaskFile:
-        fresh = not self.state_path.exists()
+        is_new = not self.state_path.exists()
         self._journal = self.state_path.open("a", encoding="utf-8")
-        if fresh:
+        if is_new:
             self._write({"format": 1, "digest": self._digest, "tasks": self.count})
         return self
 
@@ -118,39 +118,39 @@ class TaskFile:
             if start in self._acknowledged:
                 continue
             batch = self._tasks[start : start + BATCH_TASKS]
-            keys = self._drawn.get(start)
+            keys = self._reserved_keys.get(start)
             if keys is None:
                 keys = client.reserve(len(batch))
                 self._write({"drawn": start, "keys": keys})
             tasks = [replace(task, key=key) for (_, task), key in zip(batch, keys, strict=True)]
             sent = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_orders]))
             answers = [
-                behind_failure(one.key, "invalid") if one.order_key in failed_orders else next(sent) for one in tasks
+                behind_failure(task.key, "invalid") if task.order_key in failed_orders else next(sent) for task in tasks
             ]
             failed_orders |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}
             numbers = [number for number, _ in batch]
-            told = self._count(list(zip(numbers, answers, strict=True)))
-            self._write({"acknowledged": start} | {name: lines for name, lines in told.items() if lines})
+            exceptions = self._count(list(zip(numbers, answers, strict=True)))
+            self._write({"acknowledged": start} | {name: lines for name, lines in exceptions.items() if lines})
             yield len(batch)
 
     def _count(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
         """Add a batch to the totals, and return its duplicate and refused lines. Raises on a temporary refusal."""
         for number, answer in answered:
-            if answer.code in NOT_NOW:
-                again = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
-                raise error_of(replace(answer, error=again))
+            if answer.code in RETRYABLE_CODES:
+                message = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
+                raise error_of(replace(answer, error=message))
         totals = self.totals
         bound = [(number, answer.key) for number, answer in answered if answer.was_bound]
         refused = [(number, answer.error) for number, answer in answered if answer.error is not None]
         totals.bound += len(bound)
         self._note_refused(refused)
         totals.submitted += len(answered) - len(bound) - len(refused)
-        totals.bound_lines += bound[: LINES_TOLD_MAX - len(totals.bound_lines)]
+        totals.bound_lines += bound[: REPORTED_LINES_MAX - len(totals.bound_lines)]
         return {"bound": bound, "refused": refused}
 
     def _note_refused(self, refused: Sequence[tuple[int, str]]) -> None:
         self.totals.refused_count += len(refused)
-        self.totals.refused += refused[: LINES_TOLD_MAX - len(self.totals.refused)]
+        self.totals.refused += refused[: REPORTED_LINES_MAX - len(self.totals.refused)]
 
     def _parse(self, where: str, record: Any) -> NewTask:
         if isinstance(record, dict):
@@ -176,7 +176,7 @@ class TaskFile:
                 )
             for record in records[1:]:
                 if "drawn" in record:
-                    self._drawn[record["drawn"]] = record["keys"]
+                    self._reserved_keys[record["drawn"]] = record["keys"]
                 else:
                     self._acknowledged.add(record["acknowledged"])
                     self._refused += [(number, error) for number, error in record.get("refused", ())]
@@ -185,8 +185,8 @@ class TaskFile:
                 f"{self.state_path} is damaged ({error}): delete it to submit the whole file again"
             ) from None
         if torn:
-            kept = "".join(line + "\n" for line in lines)
-            self.state_path.write_text(kept, encoding="utf-8")
+            complete_lines = "".join(line + "\n" for line in lines)
+            self.state_path.write_text(complete_lines, encoding="utf-8")
 
     def _write(self, record: dict[str, Any]) -> None:
         assert self._journal is not None, "use it as a context manager"

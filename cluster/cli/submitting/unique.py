@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, WhoOption
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
@@ -22,7 +22,7 @@ def _group() -> None:
 
 
 @unique.command()
-@asks
+@with_client
 def free(
     client: Client,
     value: Annotated[

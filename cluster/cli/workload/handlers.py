@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.local.reloading import RELOAD_S, reload_everywhere, require_live, summary
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption, TimeoutOption, WhoOption, moment
+from quorate.cluster.cli.outcome import NO_NODE, JsonOption, TimeoutOption, WhoOption, local_time
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -36,7 +36,7 @@ handlers = typer.Typer(no_args_is_help=True, help="List, reload, disable and ren
 
 
 @handlers.command("list")
-@asks
+@with_client
 def list_handlers(client: Client, json_output: JsonOption = False) -> None:
     """List each node's handler sources, the tasks waiting for a missing handler, and active renames."""
     views = client.handlers()
@@ -46,7 +46,7 @@ def list_handlers(client: Client, json_output: JsonOption = False) -> None:
 
 
 @handlers.command()
-@asks
+@with_client
 def reload(
     client: Client,
     source: Annotated[
@@ -75,13 +75,13 @@ def reload(
 
 
 @handlers.command()
-@asks
+@with_client
 def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
     """Disable a handler source on every node.
 
     Its queued tasks wait until it is enabled. New tasks are refused unless another source provides their handler.
     """
-    known = {one.name for view in client.handlers() for one in view.sources}
+    known = {source.name for view in client.handlers() for source in view.sources}
     if source not in known:
         names = ", ".join(sorted(known)) or "none"
         raise Refused(f"no node has a handler source named {source!r}; the sources are: {names}")
@@ -90,7 +90,7 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
 
 
 @handlers.command()
-@asks
+@with_client
 def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
     """Enable a disabled handler source and load it again."""
     client.resume(f"source:{source}", who=who)
@@ -98,14 +98,14 @@ def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> Non
 
 
 @handlers.command()
-@asks
+@with_client
 def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = None) -> None:
     """Run tasks submitted for handler OLD with handler NEW.
 
     The rename applies to queued and future tasks, once no node has OLD.
     """
     count = {one.handler: one.tasks for one in client.rename_handler(old, new, who=who).waiting}.get(old, 0)
-    if old in {handler for view in client.handlers() for one in view.sources for handler in one.handlers}:
+    if old in {handler for view in client.handlers() for source in view.sources for handler in source.handlers}:
         echo(f"{old} will be renamed to {new} once no node has {old}; until then its tasks run unchanged")
     else:
         echo(
@@ -115,7 +115,7 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
 
 
 @handlers.command()
-@asks
+@with_client
 def unrename(client: Client, old: OldArgument, who: WhoOption = None) -> None:
     """Undo a rename. Tasks that were already renamed keep the new name."""
     client.unrename_handler(old, who=who)
@@ -132,19 +132,19 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
     table.add_column("handlers")
     table.add_column("last error")
     for view in views:
-        for one in view.sources:
-            table.add_row(view.node, one.name, one.version, one.state, ", ".join(one.handlers), one.why)
+        for source in view.sources:
+            table.add_row(view.node, source.name, source.version, source.state, ", ".join(source.handlers), source.why)
     print_table(table)
     best = max(views, key=lambda view: view.is_all_waiting)
-    for waits in best.waiting:
+    for queue in best.waiting:
         echo(
-            f"{counted(waits.tasks, 'task')} waiting for {waits.handler}, which no node has: use `quorate "
-            f"handlers rename {waits.handler} NEW` or `quorate purge handler:{waits.handler}`"
+            f"{counted(queue.tasks, 'task')} waiting for {queue.handler}, which no node has: use `quorate "
+            f"handlers rename {queue.handler} NEW` or `quorate purge handler:{queue.handler}`"
         )
     if not best.is_all_waiting:
         echo("the scan of waiting tasks is not finished: more tasks may be waiting for a missing handler")
-    for made in best.renames:
+    for renamed in best.renames:
         echo(
-            f"{made.old} was renamed to {made.new} by {made.who} ({moment(made.at_ms)}); undo with `quorate "
-            f"handlers unrename {made.old}`"
+            f"{renamed.old} was renamed to {renamed.new} by {renamed.who} ({local_time(renamed.at_ms)}); undo with `quorate "
+            f"handlers unrename {renamed.old}`"
         )

@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
-from quorate.cluster.cli.cluster_command import asks
+from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.known_handlers import warn_if_unknown
-from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, moment
+from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, local_time
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.configuration.durations import parse_duration
@@ -45,7 +45,7 @@ limit = typer.Typer(
 
 
 @limit.command("list")
-@asks
+@with_client
 def list_limits(client: Client, json_output: JsonOption = False) -> None:
     """List the active limits, pauses and purges, and recent changes."""
     view = client.limits()
@@ -59,7 +59,7 @@ def list_limits(client: Client, json_output: JsonOption = False) -> None:
 
 
 @limit.command("set")
-@asks
+@with_client
 def set_limit(
     client: Client,
     subject: SubjectArgument,
@@ -73,7 +73,7 @@ def set_limit(
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
-    _say(
+    _print_result(
         view,
         f"{subject} is set to {number}"
         + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
@@ -82,7 +82,7 @@ def set_limit(
 
 
 @limit.command()
-@asks
+@with_client
 def clear(
     client: Client,
     subject: Annotated[
@@ -98,10 +98,10 @@ def clear(
 ) -> None:
     """Clear a limit, returning to the automatic value or the node's own setting."""
     view = client.clear_limit(subject, who=who)
-    _say(view, f"the limit on {subject} is cleared", json_output)
+    _print_result(view, f"the limit on {subject} is cleared", json_output)
 
 
-@asks
+@with_client
 def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Pause a handler or lane.
 
@@ -109,17 +109,17 @@ def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_out
     """
     view = client.pause(subject, who=who)
     _warn_if_unknown(client, subject)
-    _say(view, f"{subject} is paused: its tasks are kept until `quorate resume {subject}`", json_output)
+    _print_result(view, f"{subject} is paused: its tasks are kept until `quorate resume {subject}`", json_output)
 
 
-@asks
+@with_client
 def resume(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Resume a paused handler or lane."""
     view = client.resume(subject, who=who)
-    _say(view, f"{subject} is resumed", json_output)
+    _print_result(view, f"{subject} is resumed", json_output)
 
 
-@asks
+@with_client
 def purge(
     client: Client,
     subject: WorkArgument,
@@ -134,7 +134,7 @@ def purge(
     if not yes and not json_output:
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
     view = client.purge(subject, who=who)
-    _say(view, f"{subject} is purged: all of its tasks that had not started are cancelled", json_output)
+    _print_result(view, f"{subject} is purged: all of its tasks that had not started are cancelled", json_output)
 
 
 def _limit_value(subject: str, text: str) -> int:
@@ -154,18 +154,18 @@ def _warn_if_unknown(client: Client, subject: str) -> None:
         warn_if_unknown(client, name)
 
 
-def _say(view: LimitsView, sentence: str, json_output: bool) -> None:
+def _print_result(view: LimitsView, message: str, json_output: bool) -> None:
     if json_output:
         print_json(asdict(view))
     else:
-        echo(sentence)
+        echo(message)
 
 
 def _table(title: str, changes: Sequence[ChangeView]) -> Table:
     table = Table(title=title)
     for column in ("subject", "change", "changed by", "time"):
         table.add_column(column, no_wrap=True)
-    for one in changes:
-        what = one.verb if one.value is None else f"{one.verb} to {one.value}"
-        table.add_row(one.subject, what, one.who, moment(one.at_ms))
+    for change in changes:
+        description = change.verb if change.value is None else f"{change.verb} to {change.value}"
+        table.add_row(change.subject, description, change.who, local_time(change.at_ms))
     return table

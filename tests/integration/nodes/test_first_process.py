@@ -15,10 +15,10 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 COMMAND = """
 import os, signal, subprocess, sys, time
-from quorate.cluster.cli.first_process import divide_duties
+from quorate.cluster.cli.first_process import fork_if_pid_1
 
 assert os.getpid() == 1
-divide_duties()
+fork_if_pid_1()
 subprocess.run(["sh", "-c", "sleep 0.1 & exit"], check=True)  # nobody waits for this sleep
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
 print("left", flush=True)

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from quorate.cluster.cli.deployment.node import LEAVES_S
+from quorate.cluster.cli.deployment.node import EXIT_DELAY_S
 from quorate.cluster.watched_thread import hear_of_broken_threads
 from tests.integration.nodes.test_node_start import words
 
@@ -19,9 +19,9 @@ pytestmark = pytest.mark.integration
 STUCK = """
 import time
 from concurrent.futures import ThreadPoolExecutor
-from quorate.cluster.cli.deployment.node import _leave_soon
+from quorate.cluster.cli.deployment.node import _force_exit_soon
 ThreadPoolExecutor().submit(time.sleep, 300)
-_leave_soon(7)
+_force_exit_soon(7)
 """
 
 # Simulates running out of memory: a call is stuck, a thread dies, and no new thread can be started.
@@ -41,8 +41,8 @@ main()
 """
 NEVER_STOPS = """
 import time
-from quorate.cluster.cli.deployment.node import _surely_ended
-with _surely_ended(within_s=1):
+from quorate.cluster.cli.deployment.node import _shutdown_watchdog
+with _shutdown_watchdog(within_s=1):
     time.sleep(300)
 """
 
@@ -66,7 +66,7 @@ def test_a_stopped_node_exits_despite_a_stuck_thread() -> None:
     began = time.monotonic()
     ended = subprocess.run([sys.executable, "-c", STUCK], timeout=100, check=False)
     assert ended.returncode == 7
-    assert time.monotonic() - began >= LEAVES_S
+    assert time.monotonic() - began >= EXIT_DELAY_S
 
 
 def test_a_node_exits_when_it_lacks_the_memory_for_a_graceful_shutdown(kafka, topic_prefix, tmp_path):
