@@ -92,13 +92,15 @@ class LedgerMachine:
 
     def knows(self, proposer: int, seq: int) -> bool:
         """Return whether this entry has been applied or settled, so that its commands can have no further effect."""
-        life = self.sessions.life_of(proposer)
-        return life is not None and (seq in life.answers or seq < life.answered_below)
+        incarnation = self.sessions.incarnation_of(proposer)
+        return incarnation is not None and (seq in incarnation.answers or seq < incarnation.answered_below)
 
     def stored_answers(self, proposer: int) -> dict[int, list[Any]]:
         """Return a proposer's stored answers by sequence number, to end its calls after a snapshot is installed."""
-        life = self.sessions.life_of(proposer)
-        return {} if life is None else {seq: unpack_answers(packed) for seq, packed in life.answers.items()}
+        incarnation = self.sessions.incarnation_of(proposer)
+        return (
+            {} if incarnation is None else {seq: unpack_answers(packed) for seq, packed in incarnation.answers.items()}
+        )
 
     def freeze(self) -> Iterator[tuple[str, bytes]]:
         """Capture the state and return its sections. Any thread may iterate over them while entries are applied."""
@@ -143,13 +145,13 @@ class LedgerMachine:
         return bytes(state_hash), versions
 
     def _answers(self, entry: Entry) -> tuple[list[Any] | None, bytes]:
-        life = self.sessions.life_of(entry.proposer)
-        if life is None:
-            life = self.sessions.admit(entry.proposer, entry.seq, entry.commands)
-        if life is not None and entry.seq in life.answers:
-            packed = life.answers[entry.seq]
+        incarnation = self.sessions.incarnation_of(entry.proposer)
+        if incarnation is None:
+            incarnation = self.sessions.admit(entry.proposer, entry.seq, entry.commands)
+        if incarnation is not None and entry.seq in incarnation.answers:
+            packed = incarnation.answers[entry.seq]
             return unpack_answers(packed), packed
-        if life is None or entry.seq < life.answered_below:
+        if incarnation is None or entry.seq < incarnation.answered_below:
             return None, b""
         context = Context(
             proposer=entry.proposer,
@@ -160,7 +162,7 @@ class LedgerMachine:
         )
         answers = [self._command(command, context) for command in entry.commands]
         packed = pack_answers(answers)
-        life.keep(entry.seq, packed, entry.answered_below)
+        incarnation.keep(entry.seq, packed, entry.answered_below)
         return answers, packed
 
     def _command(self, command: Any, context: Context) -> Any:

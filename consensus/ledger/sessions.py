@@ -1,19 +1,21 @@
 """The table of sessions, which also tracks the one process per node whose entries may take effect.
 
-A *session* is open until `close_session`, or until its node opens the next one. A closed session is kept only while it
-has claims, so that operators can see it. Any other number below `next_session` that is not in the table is closed.
+A *session* is the period in which a node may hold claims. It is open until `close_session`, or until its node opens
+the next one. A closed session is kept only while it has claims, so that operators can see it. Any other number below
+`next_session` that is not in the table is closed.
 
-A *life* is one process of a node, identified by its proposer number. Only entries from a node's current life take
-effect, so an earlier process cannot act after a newer one has opened its session, however late its entries arrive.
+An *incarnation* is one process of a node, identified by its proposer number. Only entries from a node's current
+incarnation take effect, so an earlier process cannot act after a newer one has opened its session, however late its
+entries arrive.
 
-A nonce avoids the need for an ever-growing list of old proposers. A new life is admitted only by
+A nonce avoids the need for an ever-growing list of old proposers. A new incarnation is admitted only by
 `open_session(node, nonce)`, with a nonce that is one above the node's latest. The proposer takes the nonce from its own
 replica (`next_nonce`). If that replica was outdated, the proposer is not admitted and tries again with the newer nonce.
-A late `open_session` from an earlier life has a nonce that is already used. Entries that precede a life's
-`open_session` never take effect, so a proposer must send no other call before its first session is open.
+A late `open_session` from an earlier incarnation has a nonce that is already used. Entries that precede an
+incarnation's `open_session` never take effect, so a proposer must send no other call before its first session is open.
 
-A life also stores the answers that its proposer may still need, so that an entry that is proposed twice has one effect
-and one answer.
+An incarnation also stores the answers that its proposer may still need, so that an entry that is proposed twice has one
+effect and one answer.
 """
 
 from __future__ import annotations
@@ -27,8 +29,8 @@ import msgpack
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, Origin, SessionClosed
 
 NODE_CHARACTERS_MAX = 255
-# Limits per life. While a proposer keeps an entry with an unknown outcome, all later answers are stored too; the limits
-# cover about 30 s of heavy load. Beyond them the oldest entry is settled: repeating it has no effect and no answer.
+# Limits per incarnation. While a proposer keeps an entry with an unknown outcome, all later answers are stored too; the
+# limits cover about 30 s of heavy load. Beyond them the oldest entry is settled: repeating it has no effect or answer.
 STORED_ANSWERS_MAX = 16_384
 STORED_BYTES_MAX = 8 << 20
 
@@ -48,7 +50,7 @@ class Session:
 
 
 @dataclass(slots=True, kw_only=True)
-class Life:
+class Incarnation:
     """One process of a node.
 
     `answers` maps sequence numbers to the packed answers that the proposer may still ask for. All other sequence
@@ -83,7 +85,7 @@ class Life:
 
 
 class Sessions:
-    """The sessions and lives. One thread applies commands; any thread may use `open`, `items` and `next_session`."""
+    """The sessions and incarnations. Any thread may use `open`, `items` and `next_session`."""
 
     name = "sessions"
     version = 1
@@ -92,8 +94,8 @@ class Sessions:
     def __init__(self) -> None:
         self.next_session = 1
         self._sessions: dict[int, Session] = {}
-        self._lives: dict[str, Life] = {}
-        self._by_proposer: dict[int, Life] = {}
+        self._incarnations: dict[str, Incarnation] = {}
+        self._by_proposer: dict[int, Incarnation] = {}
 
     def open(self, number: int) -> bool:
         session = self._sessions.get(number)
@@ -108,24 +110,26 @@ class Sessions:
 
     def next_nonce(self, node: str) -> int:
         """Return the nonce that this node's next `open_session` must have."""
-        life = self._lives.get(node)
-        return 1 if life is None else life.nonce + 1
+        incarnation = self._incarnations.get(node)
+        return 1 if incarnation is None else incarnation.nonce + 1
 
-    def life_of(self, proposer: int) -> Life | None:
+    def incarnation_of(self, proposer: int) -> Incarnation | None:
         return self._by_proposer.get(proposer)
 
-    def admit(self, proposer: int, seq: int, commands: list[Any]) -> Life | None:
-        """Create a life for an unknown proposer if its entry has a valid `open_session`, which is applied afterward."""
+    def admit(self, proposer: int, seq: int, commands: list[Any]) -> Incarnation | None:
+        """Register an unknown proposer if its entry has a valid `open_session`, which is applied afterward."""
         for command in commands:
             match command:
                 case [Opcode.OPEN_SESSION, str(node), int(nonce)] if self._may_open(node, nonce):
-                    life = Life(node=node, nonce=nonce - 1, session=0, proposer=proposer, answered_below=seq)
-                    former = self._lives.get(node)
-                    if former is not None:
-                        life.session = former.session
-                        del self._by_proposer[former.proposer]
-                    self._lives[node] = self._by_proposer[proposer] = life
-                    return life
+                    incarnation = Incarnation(
+                        node=node, nonce=nonce - 1, session=0, proposer=proposer, answered_below=seq
+                    )
+                    previous = self._incarnations.get(node)
+                    if previous is not None:
+                        incarnation.session = previous.session
+                        del self._by_proposer[previous.proposer]
+                    self._incarnations[node] = self._by_proposer[proposer] = incarnation
+                    return incarnation
         return None
 
     def require_open(self, number: int) -> None:
@@ -170,18 +174,18 @@ class Sessions:
         return 0 < len(node) <= NODE_CHARACTERS_MAX and nonce == self.next_nonce(node)
 
     def _open(self, node: str, nonce: int, proposer: int) -> int:
-        life = self._by_proposer[proposer]
-        if node != life.node:
-            raise CommandRefused(f"this process speaks for {life.node}, not for {node[:NODE_CHARACTERS_MAX]}")
-        if nonce == life.nonce and self.open(life.session):
-            return life.session  # a repeated request gets the same session
-        if nonce != life.nonce + 1:
-            raise CommandRefused(f"nonce {nonce} of {node}: the next is {life.nonce + 1}")
-        self._close(life.session)
+        incarnation = self._by_proposer[proposer]
+        if node != incarnation.node:
+            raise CommandRefused(f"this process speaks for {incarnation.node}, not for {node[:NODE_CHARACTERS_MAX]}")
+        if nonce == incarnation.nonce and self.open(incarnation.session):
+            return incarnation.session  # a repeated request gets the same session
+        if nonce != incarnation.nonce + 1:
+            raise CommandRefused(f"nonce {nonce} of {node}: the next is {incarnation.nonce + 1}")
+        self._close(incarnation.session)
         number = self.next_session
         self.next_session += 1
         self._sessions[number] = Session(node=node, nonce=nonce)
-        life.nonce, life.session = nonce, number
+        incarnation.nonce, incarnation.session = nonce, number
         return number
 
     def _close(self, number: int) -> None:
@@ -193,18 +197,18 @@ class Sessions:
 
     def freeze(self) -> Iterator[bytes]:
         sessions = [[n, s.node, s.nonce, s.open, s.renewals, s.claims] for n, s in self._sessions.items()]
-        lives = [
-            [li.node, li.nonce, li.session, li.proposer, li.answered_below, dict(li.answers)]
-            for li in self._lives.values()
+        incarnations = [
+            [each.node, each.nonce, each.session, each.proposer, each.answered_below, dict(each.answers)]
+            for each in self._incarnations.values()
         ]
-        return map(_pack, [[self.next_session, sessions], *lives])
+        return map(_pack, [[self.next_session, sessions], *incarnations])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
-        (next_session, sessions), *lives = (
+        (next_session, sessions), *incarnations = (
             msgpack.unpackb(piece, strict_map_key=False, use_list=True) for piece in pieces
         )
-        self._lives = {
-            node: Life(
+        self._incarnations = {
+            node: Incarnation(
                 node=node,
                 nonce=nonce,
                 session=session,
@@ -213,9 +217,9 @@ class Sessions:
                 answers=answers,
                 answer_bytes=sum(map(len, answers.values())),
             )
-            for node, nonce, session, proposer, below, answers in lives
+            for node, nonce, session, proposer, below, answers in incarnations
         }
-        self._by_proposer = {life.proposer: life for life in self._lives.values()}
+        self._by_proposer = {incarnation.proposer: incarnation for incarnation in self._incarnations.values()}
         self._sessions = {
             number: Session(node=node, nonce=nonce, open=is_open, renewals=renewals, claims=claims)
             for number, node, nonce, is_open, renewals, claims in sessions

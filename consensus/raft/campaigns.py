@@ -24,19 +24,19 @@ class Campaigns:
         self._environment, self._library, self._log = environment, library, log
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
         self.unanimous = False  # whether every member granted the pre-vote for the current campaign
-        self.must_begin = False  # whether the leader is transferring leadership to this node
+        self.must_campaign = False  # whether the leader is transferring leadership to this node
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_seen_at = float("-inf")
         self._next_log_at = self._clock() + LOG_MISSING_EVERY_S / 5  # allow the peers a moment to start
 
-    def may_begin(self) -> bool:
+    def may_campaign(self) -> bool:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
         now, group = self._clock(), self._library.members
         if self._log.disk_full is not None or self._name not in group:
             return False
-        if self.must_begin:
-            self.must_begin = self.unanimous = False
+        if self.must_campaign:
+            self.must_campaign = self.unanimous = False
             return True
         if now >= self._pre_vote.ends_at:
             self._start_pre_vote(group, now)
@@ -120,7 +120,7 @@ class Campaigns:
 
     def adopt(self, term: int, vote: str | None = None) -> None:
         """Become a follower in `term`, with no known leader."""
-        self.must_begin = self.must_begin and term == self._library.term
+        self.must_campaign = self.must_campaign and term == self._library.term
         self._library.adopt(term, vote)
 
     def on_leader_message(self, peer: str) -> None:

@@ -96,7 +96,7 @@ class DurableLog:
             try:
                 self._write_or_sync(now)
             except DiskFull as full:
-                self.stand_back(full, now)
+                self.suspend_writes(full, now)
             else:
                 if self.disk_full is not None:
                     LOG.warning("disk_has_room node=%s: the node acknowledges writes again", self._environment.node)
@@ -125,7 +125,7 @@ class DurableLog:
             self._record_caught_up()
             self._has_caught_up = self.must_catch_up = False
 
-    def stand_back(self, full: DiskFull, now: float) -> None:
+    def suspend_writes(self, full: DiskFull, now: float) -> None:
         """Stop acknowledging writes because the disk is full. A leader also steps down."""
         if self.disk_full is None:
             LOG.error("disk_full node=%s: %s; no writes are acknowledged until then", self._environment.node, full)

@@ -71,7 +71,7 @@ class MessageHandlers:
                 self._campaigns.count_vote(peer, message)
             case "timeout_now":
                 if message["term"] == self._library.term and peer == self._library.leader():
-                    self._campaigns.must_begin = True
+                    self._campaigns.must_campaign = True
             case "ping" | "pong":
                 self._machine.ping(peer, message)
             case "message":
@@ -167,7 +167,7 @@ class MessageHandlers:
                 self._acknowledge(peer, message, index + 1, success=True)
                 return
         except DiskFull as full:
-            self._log.stand_back(full, self._clock())
+            self._log.suspend_writes(full, self._clock())
             return
         except ValueError as error:
             LOG.warning("snapshot_refused node=%s peer=%s: %s; requesting it again", self._name, peer, error)

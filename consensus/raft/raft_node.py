@@ -90,7 +90,7 @@ class RaftNode:
             self.receive(0.0)
         self._ticked_at = now
         self._peers.expire_invitations(now)
-        if self.campaigns.must_begin:
+        if self.campaigns.must_campaign:
             self.library.campaign_by(float("-inf"))
         if self._handlers.broken is None:
             self.library.tick(wait_s)
@@ -124,7 +124,7 @@ class RaftNode:
     # -- for the library (`Decisions`)
 
     def may_campaign(self) -> bool:
-        return self.campaigns.may_begin()
+        return self.campaigns.may_campaign()
 
     def unanimous(self) -> bool:
         return self.campaigns.unanimous

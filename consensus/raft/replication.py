@@ -41,12 +41,12 @@ class MessageNumbers:
     sent: int = 0
     _linked_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when its connection last changed
     _went_back_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when the leader last went back
-    _on_their_way: dict[str, list[int]] = field(default_factory=dict)
+    _in_flight: dict[str, list[int]] = field(default_factory=dict)
 
     def begin(self) -> None:
         """Start a new term as leader. The numbering continues from the previous term."""
         self._went_back_at.clear()
-        self._on_their_way.clear()
+        self._in_flight.clear()
 
     def next(self) -> int:
         """Return the number for a new message. The same message may go to several peers."""
@@ -54,31 +54,31 @@ class MessageNumbers:
         return self.sent
 
     def entries_sent(self, peer: str, number: int) -> None:
-        self._on_their_way.setdefault(peer, []).append(number)
+        self._in_flight.setdefault(peer, []).append(number)
 
     def unanswered(self, peer: str) -> int:
         """Return the number of messages with entries that are in flight to `peer`."""
-        return len(self._on_their_way.get(peer, ()))
+        return len(self._in_flight.get(peer, ()))
 
     def is_current(self, peer: str, echo: int) -> bool:
         return self._linked_at.get(peer, 0) < echo <= self.sent
 
     def answered(self, peer: str, echo: int) -> None:
-        waiting = self._on_their_way.get(peer)
+        waiting = self._in_flight.get(peer)
         if waiting and waiting[0] <= echo:
-            self._on_their_way[peer] = [number for number in waiting if number > echo]
+            self._in_flight[peer] = [number for number in waiting if number > echo]
 
     def may_go_back(self, peer: str, echo: int) -> bool:
         """Return whether to go back for this mismatch. If so, mismatches for all messages sent so far become stale."""
         if echo <= self._went_back_at.get(peer, 0):
             return False
         self._went_back_at[peer] = self.sent
-        self._on_their_way.pop(peer, None)
+        self._in_flight.pop(peer, None)
         return True
 
     def forget(self, peer: str) -> None:
         """Ignore answers to all messages sent so far, because the connection has opened or closed."""
-        self._on_their_way.pop(peer, None)
+        self._in_flight.pop(peer, None)
         self._linked_at[peer] = self.sent
 
 

@@ -90,7 +90,7 @@ class Replica:
         return self.group.session
 
     def add(self, call: Call) -> None:
-        why = None if call.opcode <= KNOWN_TO_ALL else self._unknown_to(call.opcode)
+        why = None if call.opcode <= KNOWN_TO_ALL else self._unsupported_error(call.opcode)
         if why is None:
             self.group.add(call)
         else:
@@ -98,7 +98,7 @@ class Replica:
 
     def awaits_versions(self, call: Call) -> bool:
         """Return whether `add` would fail the call only because a member has not reported its version yet."""
-        return call.opcode > KNOWN_TO_ALL and isinstance(self._unknown_to(call.opcode), NoQuorum)
+        return call.opcode > KNOWN_TO_ALL and isinstance(self._unsupported_error(call.opcode), NoQuorum)
 
     def repeat(self, call_id: str, call: Call) -> None:
         self.group.repeat(call_id, call, self._clock())
@@ -170,7 +170,7 @@ class Replica:
             self.raft.dial_leader(leader, now)
         self._links.send(peer, {"type": "pong", "at": message["at"]})
 
-    def _unknown_to(self, opcode: int) -> ConsensusError | None:
+    def _unsupported_error(self, opcode: int) -> ConsensusError | None:
         """Return the reason why this command must not be proposed now, if there is one."""
         if self._protocol_min >= MESSAGES_PROTOCOL:
             return None

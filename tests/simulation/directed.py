@@ -96,7 +96,7 @@ class Scenario:
         self.until(lambda: self._try_campaign(node), within_s=10.0, step_s=0.1)
 
     def _try_campaign(self, node: SimNode) -> bool:
-        node.replica.raft.campaigns.must_begin = True
+        node.replica.raft.campaigns.must_campaign = True
         node.arrived()
         self.advance(0.05)
         return node.replica.raft.library.is_leader()
@@ -308,7 +308,7 @@ def a8_a_vote_that_comes_twice_is_one_vote(scenario: Scenario) -> None:
     for node in (leader, *deaf):
         scenario.cluster.network.cut(candidate.name, node.name, holds=False)
     scenario.cluster.network.path(voter.name, candidate.name).duplicate = 1.0
-    candidate.replica.raft.campaigns.must_begin = True
+    candidate.replica.raft.campaigns.must_campaign = True
     candidate.arrived()
     scenario.advance(2.0)
     scenario.cluster.network.clear_faults()
@@ -322,11 +322,11 @@ def b6_a_torn_write_does_not_restore_an_old_vote(scenario: Scenario) -> None:
         scenario.campaign(third)
         scenario.cut(third, [victim, rival])
         network.cut(victim.name, rival.name, holds=False)
-        rival.replica.raft.campaigns.must_begin = True  # the victim votes for it; only the vote files record that
+        rival.replica.raft.campaigns.must_campaign = True  # the victim votes for it; only the vote files record that
         rival.arrived()
         scenario.advance(0.05)
         victim.disk.operations_until_crash, victim.disk.crash_cuts_power = 1 + number % 2, True
-        victim.replica.raft.campaigns.must_begin = True  # the victim crashes while writing the next term
+        victim.replica.raft.campaigns.must_campaign = True  # the victim crashes while writing the next term
         victim.arrived()
         scenario.advance(0.3)
         network.clear_faults()

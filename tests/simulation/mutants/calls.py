@@ -33,7 +33,7 @@ def repeats_take_effect_again() -> None:
     answers = LedgerMachine._answers
 
     def forgetful(self: Any, entry: Any) -> Any:
-        life = self.sessions.life_of(entry.proposer)
+        life = self.sessions.incarnation_of(entry.proposer)
         if life is not None:
             life.answers.pop(entry.seq, None)
             life.answered_below = min(life.answered_below, entry.seq)
@@ -62,7 +62,7 @@ def nothing_is_proposed_again() -> None:
 
 
 def new_commands_are_proposed_at_once() -> None:
-    Replica._unknown_to = lambda self, opcode: None  # type: ignore[method-assign]
+    Replica._unsupported_error = lambda self, opcode: None  # type: ignore[method-assign]
 
 
 def a_refusal_raises() -> None:

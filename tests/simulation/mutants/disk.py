@@ -187,7 +187,7 @@ def chunks_are_not_numbered() -> None:
 
 def a_full_disk_is_overlooked() -> None:
     """Acknowledge entries that could not be written."""
-    DurableLog.stand_back = lambda self, full, now: None  # type: ignore[method-assign]
+    DurableLog.suspend_writes = lambda self, full, now: None  # type: ignore[method-assign]
 
 
 def forgetful_nodes_vote() -> None:

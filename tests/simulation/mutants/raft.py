@@ -104,7 +104,7 @@ def one_entry_back_a_round() -> None:
         return result
 
     def always(self: Any, peer: str, echo: int) -> bool:
-        self._on_their_way.pop(peer, None)
+        self._in_flight.pop(peer, None)
         return True
 
     handlers.check_append = check  # type: ignore[assignment]
@@ -145,10 +145,10 @@ def stale_leaders_are_not_notified() -> None:
 
 
 def no_pre_vote() -> None:
-    def may_begin(self: Any) -> bool:
+    def may_campaign(self: Any) -> bool:
         return self._log.disk_full is None and self._name in self._library.members
 
-    Campaigns.may_begin = may_begin  # type: ignore[method-assign]
+    Campaigns.may_campaign = may_campaign  # type: ignore[method-assign]
 
 
 def following_is_no_vote() -> None:

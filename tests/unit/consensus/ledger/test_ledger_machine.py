@@ -338,7 +338,7 @@ def test_a_refusal_with_a_code_is_stored_as_version_0_1_stores_and_knows_it() ->
 
     answer = apply(machine, 3, [Opcode.RESERVE, old, 10])
 
-    life = machine.sessions.life_of(1)
+    life = machine.sessions.incarnation_of(1)
     assert life is not None
     assert answer == {"refused": f"session {old} is closed", "code": RefusalCode.SESSION_CLOSED}
     assert msgpack.unpackb(life.answers[3]) == [{"refused": f"session {old} is closed"}]
@@ -349,7 +349,7 @@ def test_a_refusal_that_version_0_1_stored_has_its_code_again() -> None:
     """In a snapshot, and when the entry is proposed a second time."""
     machine, old = opened()
     apply(machine, 2, [Opcode.CLOSE_SESSION, old])
-    life = machine.sessions.life_of(1)
+    life = machine.sessions.incarnation_of(1)
     assert life is not None
     life.keep(3, msgpack.packb([{"refused": "session 1 is closed"}, {"refused": "no"}, 5]), 0)
 

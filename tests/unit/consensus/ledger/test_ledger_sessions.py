@@ -6,7 +6,7 @@ import pytest
 
 from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Opcode
-from quorate.consensus.ledger.sessions import STORED_BYTES_MAX, Life
+from quorate.consensus.ledger.sessions import STORED_BYTES_MAX, Incarnation
 from tests.ledger_driver import Driver, Refusal
 
 pytestmark = pytest.mark.unit
@@ -63,7 +63,7 @@ def test_a_closed_session_is_shown_until_its_last_claim_is_gone() -> None:
 
 
 def test_answers_of_many_bytes_are_forgotten_from_the_oldest_on() -> None:
-    life = Life(node="a", nonce=1, session=1, proposer=1, answered_below=0)
+    life = Incarnation(node="a", nonce=1, session=1, proposer=1, answered_below=0)
     answer = bytes(STORED_BYTES_MAX // 4)
     for seq in range(10):
         life.keep(seq, answer, 0)
@@ -73,7 +73,7 @@ def test_answers_of_many_bytes_are_forgotten_from_the_oldest_on() -> None:
 
 
 def test_what_the_proposer_has_seen_is_forgotten_however_far_it_jumps() -> None:
-    life = Life(node="a", nonce=1, session=1, proposer=1, answered_below=0)
+    life = Incarnation(node="a", nonce=1, session=1, proposer=1, answered_below=0)
     for seq in (0, 1, 5):
         life.keep(seq, b"answer", 0)
     life.keep(7, b"answer", 5)
