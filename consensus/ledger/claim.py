@@ -3,7 +3,7 @@
 A key identifies a task, and a claim gives one node's session the right to run it. Each Kafka record of a task has a
 field `after`: the number of the failed attempt that the record retries, or 0 for a first run. An entry holds the
 `after` of the claimed record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has
-the decision table that `judge` implements. Besides being held or ended, an entry can be:
+the decision table that `decide_claim` implements. Besides being held or ended, an entry can be:
 
 - *Released*: the claim was given up without a run. The entry remains so that its attempt number is never granted to a
   second session. The next claim of the record gets `GO`, or `RECOVER` if an earlier attempt may have run (`disturbed`).
@@ -139,7 +139,7 @@ def unpack_claim(key: int, row: Row) -> Claim:
     )
 
 
-def judge(entry: Claim, after: int, session_open: bool) -> ClaimKind:
+def decide_claim(entry: Claim, after: int, session_open: bool) -> ClaimKind:
     """Decide a claim of a key that already has an entry. A key without an entry always gets `GO`."""
     if after < entry.after or entry.after < after < entry.attempt:
         return ClaimKind.STALE

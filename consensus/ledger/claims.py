@@ -22,7 +22,7 @@ from quorate.consensus.ledger.claim import (
     ClaimState,
     Decision,
     Doubt,
-    judge,
+    decide_claim,
     unpack_claim,
 )
 from quorate.consensus.ledger.claim_rows import ClaimRows
@@ -188,12 +188,12 @@ class Claims:
                 continue
             # The attempt must exceed `after` even without an entry, because a run without a claim may have failed.
             attempt = after + 1
-            if row is None:  # the usual case, which needs neither `judge` nor `Claim.change`
+            if row is None:  # the usual case, which needs neither `decide_claim` nor `Claim.change`
                 kind = ClaimKind.GO
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
                 entry = unpack_claim(key, row)
-                kind = judge(entry, after, self._sessions.open(entry.session))
+                kind = decide_claim(entry, after, self._sessions.open(entry.session))
                 if kind not in TAKEN:
                     answers += (kind, entry.attempt, entry.session)
                     continue

@@ -79,9 +79,7 @@ class Journal:
         self._written = 0  # the number of bytes of `_batch` that have been written
         self._synced_bytes = found.end_bytes
         self._roll_wanted = False
-        self._next_segment: tuple[Segment, Header, DiskFile] | None = (
-            None  # the next segment, until the vote slots record it
-        )
+        self._next_segment: tuple[Segment, Header, DiskFile] | None = None  # until the vote slots record it
         self._closed = False
         self.unsynced = False
         self.synced_index = self._entries[-1][1] if self._entries else 0

@@ -54,7 +54,7 @@ class FileKind(Enum):
 
 
 class Damaged(ValueError):
-    """The data is corrupt. `offset` is the byte offset at which that was detected."""
+    """The data is corrupt. `offset` is the byte at which that was detected."""
 
     def __init__(self, offset: int, why: str) -> None:
         super().__init__(why)
@@ -113,7 +113,7 @@ def seal_body(value: object) -> bytes:
 
 
 def open_body(data: bytes, offset: int) -> Any:
-    """Decode the value that `seal_body` encoded at offset `offset`, or raise `Damaged`."""
+    """Decode the value that `seal_body` encoded at `offset`, or raise `Damaged`."""
     start = offset + _LENGTHS.size
     if start > len(data):
         raise Damaged(offset, "the record is truncated")

@@ -10,7 +10,7 @@ from quorate.cluster.engine.life.events import Event, RecordsArrived, RunsAdopte
 from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
 from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import ClaimKind, Outcome
-from quorate.consensus.ledger.claim import judge
+from quorate.consensus.ledger.claim import decide_claim
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.executor import Guarantee
 
@@ -46,7 +46,7 @@ class Deliveries:
         if self._ledger is None or record.task.key in self._ledger.executed:
             return True
         claim = self._ledger.claims.get(record.task.key)
-        return claim is not None and judge(claim, record.after, True) is ClaimKind.STALE
+        return claim is not None and decide_claim(claim, record.after, True) is ClaimKind.STALE
 
 
 class Witness:

@@ -39,7 +39,7 @@ def _mutant(owner: Any, name: str, other: Any) -> Mutant:
 
 
 _retry, _mark, _finish, _run = Steps.store_retry, Steps.mark, Steps.finish, Steps.run
-_judge, _mark_batch = ledger_claims.judge, Batches.mark
+_judge, _mark_batch = ledger_claims.decide_claim, Batches.mark
 _begin_world = World._begin
 
 
@@ -206,8 +206,8 @@ def _claim_suspects_together(self: Steps, task: ClaimedTask) -> None:
 
 MUTANTS: dict[str, Mutant] = {
     "fail-before-the-retry": _fail_first,
-    "recovery-from-an-open-session": _mutant(ledger_claims, "judge", _recover_from_open),
-    "resolved-is-checked": _mutant(ledger_claims, "judge", _ask_the_check_again),
+    "recovery-from-an-open-session": _mutant(ledger_claims, "decide_claim", _recover_from_open),
+    "resolved-is-checked": _mutant(ledger_claims, "decide_claim", _ask_the_check_again),
     "skipped-check": _mutant(Steps, "check_after", _unchecked),
     "offset-before-the-mark": _complete_before_the_mark,
     "offset-before-the-retry": _mutant(Steps, "store_retry", _complete_with_the_retry),
