@@ -112,7 +112,7 @@ def _credentials(
     needs_client_certificate = not with_tokens
     try:
         credentials = RenewedCredentials(
-            files.ca, files.certificate, files.key, asks=needs_client_certificate
+            files.ca, files.certificate, files.key, requires_certificate=needs_client_certificate
         ).credentials()
         return credentials, RenewedContext(files, asks=needs_client_certificate)
     except ExecutorError as error:

@@ -53,7 +53,9 @@ class Access:
         """
         if self.certificate is None or self.key is None or self.ca is None:
             return None
-        return RenewedCredentials(self.ca, self.certificate, self.key, asks=self.token is None).credentials()
+        return RenewedCredentials(
+            self.ca, self.certificate, self.key, requires_certificate=self.token is None
+        ).credentials()
 
     def client(self) -> grpc.ChannelCredentials | None:
         """Build the gRPC credentials for a worker.

@@ -19,13 +19,13 @@ _log = logging.getLogger(__name__)
 
 
 class RenewedCredentials:
-    """Reloadable server credentials. If `asks` is set, clients must present a certificate signed by `ca`.
+    """Reloadable server credentials. With `requires_certificate`, clients must present one that is signed by `ca`.
 
     The constructor raises `ExecutorError` if the files are unusable.
     """
 
-    def __init__(self, ca: Path, certificate: Path, key: Path, *, asks: bool) -> None:
-        self._files, self._requires_certificate = (ca, certificate, key), asks
+    def __init__(self, ca: Path, certificate: Path, key: Path, *, requires_certificate: bool) -> None:
+        self._files, self._requires_certificate = (ca, certificate, key), requires_certificate
         self._lock = threading.Lock()
         self._last_contents = self._contents()
         self._initial = self._configuration()
