@@ -11,15 +11,16 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Concatenate, Unpack, overload
 
-from quorate.cluster.client.administration import DELAYED_SHOWN, Cursor, Page, Value
+from quorate.cluster.client.administration.blocking_calls import Cursor, Page, Value
+from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.client import P, R
+from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
-from quorate.cluster.client.living_clients import clients
 from quorate.cluster.client.new_tasks import (
     Arguments,
     HandlerOrName,

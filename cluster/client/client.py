@@ -1,4 +1,4 @@
-"""The blocking client. `administration.py` has its operator methods, and `async_client.py` its asyncio version."""
+"""The blocking client. `administration/` has its operator methods, and `async_client.py` its asyncio version."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack, overload
 
-from quorate.cluster.client.administration import Administration, Value
+from quorate.cluster.client.administration.blocking_calls import Value
+from quorate.cluster.client.administration.controls import ControlMethods
+from quorate.cluster.client.administration.members import MemberMethods
+from quorate.cluster.client.administration.tasks import TaskMethods
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
 from quorate.cluster.client.caller import caller
+from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, TaskGroup, TaskHandle
-from quorate.cluster.client.living_clients import clients
 from quorate.cluster.client.new_tasks import (
     Arguments,
     HandlerOrName,
@@ -43,7 +46,7 @@ P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")
 
 
-class Client(Administration):
+class Client(MemberMethods, ControlMethods, TaskMethods):
     """A blocking, thread-safe client that submits tasks, fetches results and administers a cluster.
 
     ```python

@@ -1,7 +1,7 @@
 """The `Node` class, which constructs the parts that need no Kafka, and starts and stops all parts in order (shell).
 
-It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. `answers.py` serves applications
-and operators. If a part's thread dies, `failed` is set and `failure` has the reason.
+It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
+and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.node.answers import NodeAnswers
+from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.cluster.node.flow.inbox import FlowInbox
@@ -51,7 +51,7 @@ BUG_EXCEPTIONS = (
 _log = logging.getLogger(__name__)
 
 
-class Node(NodeAnswers):
+class Node(NodeApi):
     """A Quorate node that runs inside your process.
 
     It joins the Raft group, consumes tasks from Kafka and runs them in worker processes. Call `start` first. The
@@ -158,7 +158,7 @@ class Node(NodeAnswers):
             require_safe_topics(settings)
             self._ensure_history()
             parts = self._parts = Parts(core)
-            self._answer_by(parts.answers)
+            self._components = parts.api
             core.handlers.load_plugins()
             core.executor.start(HANDLERS_S)
             core.handlers.check_guarantees()

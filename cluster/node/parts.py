@@ -18,7 +18,7 @@ from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
-from quorate.cluster.node.answers import AnswerParts
+from quorate.cluster.node.api.components import ApiComponents, QueueComponents
 from quorate.cluster.node.code.absent_handlers import AbsentHandlers
 from quorate.cluster.node.code.handlers import NodeHandlers
 from quorate.cluster.node.code.labels import ClusterLabels
@@ -58,7 +58,6 @@ from quorate.cluster.node.outcomes.task_reports import TaskReports
 from quorate.cluster.node.outcomes.tasks import NodeTasks
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
-from quorate.cluster.node.queues.queue_answers import QueueParts
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.submitting.backlog import Backlog
 from quorate.cluster.node.submitting.order_keeper import OrderKeeper
@@ -226,7 +225,7 @@ class Parts:
         )
         local = LocalTasks(settings.name, prefix, flow, executor)
         self._peer_queries = PeerQueries(settings.listen, keys, local.reply, failed)
-        self.answers = AnswerParts(
+        self.api = ApiComponents(
             keys=keys,
             submits=submits,
             tasks=tasks,
@@ -270,7 +269,7 @@ class Parts:
             missing=missing,
             upgrade=upgrade,
             schedules=Schedules(keys, core.schedules, submits),
-            queues=QueueParts(
+            queues=QueueComponents(
                 keys=keys,
                 backlog=backlog,
                 peers=self._peer_queries,

@@ -2,7 +2,7 @@
 
 Messages have the same fields as the values that they carry (`mirror.py`), and a request's fields are the parameters of
 the node's method. A new call therefore needs a row here, its messages in the .proto file, and a method in
-`node/answers.py`. The frequent application calls are converted explicitly in `wire.py`.
+`node/api/`. The frequent application calls are converted explicitly in `wire.py`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import grpc
 
-from quorate.cluster.node.answers import NodeAnswers
+from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.rpc import quorate_pb2_grpc, wire
 from quorate.cluster.server.call_threads import CallThreads
 from quorate.cluster.server.guard import Guard
@@ -40,7 +40,7 @@ class ApiServer:
 
     def __init__(
         self,
-        api: NodeAnswers,
+        api: NodeApi,
         address: str,
         is_ready: Callable[[], bool] = lambda: True,
         guard: Guard | None = None,

@@ -25,7 +25,7 @@ from quorate.cluster.values.errors import Exhausted, Unavailable
 from quorate.cluster.values.task import Submitted
 
 if TYPE_CHECKING:  # a replacement for the node must work without the node's libraries
-    from quorate.cluster.node.answers import NodeAnswers
+    from quorate.cluster.node.api.node_api import NodeApi
 
 WAIT_SLICE_S = 5.0  # long enough to be cheap, short enough that stopping a node is not held up
 WAITS_MAX = 20  # the other threads stay free for submits
@@ -36,7 +36,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
 
     submit_port: pb.SubmitPort | None = None
 
-    def __init__(self, api: NodeAnswers, await_majority: Callable[[float], None] | None = None) -> None:
+    def __init__(self, api: NodeApi, await_majority: Callable[[float], None] | None = None) -> None:
         self._api, self._await_majority = api, await_majority
         self._waits = threading.BoundedSemaphore(WAITS_MAX)
 

@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.living_clients import clients
+from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.transport import Transport, use_transports
 from quorate.cluster.testing.memory_cluster import SubmittedTask
 from quorate.cluster.testing.memory_transport import ADDRESS, MemoryTransports

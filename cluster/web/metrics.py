@@ -22,7 +22,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from quorate.cluster.node.answers import NodeAnswers
+from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
 from quorate.executor.histogram import EDGES_S
@@ -53,7 +53,7 @@ CLUSTER = "Cluster-wide: every node reports the same value."
 class NodeMetrics:
     """The metrics of one node, which must have started before they are scraped."""
 
-    def __init__(self, answers: NodeAnswers) -> None:
+    def __init__(self, answers: NodeApi) -> None:
         self._registry = CollectorRegistry()
         self._registry.register(_NodeCollector(answers))
         ProcessCollector(registry=self._registry)
@@ -65,7 +65,7 @@ class NodeMetrics:
 
 
 class _NodeCollector(Collector):
-    def __init__(self, answers: NodeAnswers) -> None:
+    def __init__(self, answers: NodeApi) -> None:
         self._answers = answers
 
     def describe(self) -> list[Metric]:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from quorate.cluster.client.async_client import AsyncClient
-from quorate.cluster.node.answers import NodeAnswers
+from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.rpc.channel import AsyncChannels
 from quorate.cluster.rpc.operator_calls import CALLS, request_of, value_of
 from quorate.cluster.values.errors import QuorateError
@@ -45,7 +45,7 @@ class NodeResponse(Generic[Value]):
 class NodeCalls:
     """Calls the nodes, from one event loop only. `answers` is the local node, which knows the others' addresses."""
 
-    def __init__(self, settings: NodeSettings, answers: NodeAnswers) -> None:
+    def __init__(self, settings: NodeSettings, answers: NodeApi) -> None:
         self._settings, self._answers = settings, answers
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         self._tls_files = files

@@ -25,10 +25,10 @@ from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
-from quorate.cluster.node.flow.hand_over import TaskRouter
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.flow.task_router import TaskRouter
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
 from quorate.cluster.values.log.records import RecordPlace
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task

@@ -1,41 +1,22 @@
-"""The methods with which a node reports on the queues and runs delayed tasks early (shell)."""
+"""The node's API methods for listing unfinished tasks and running delayed ones early."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 
 from quorate.cluster.engine.outcomes.unfinished_pages import RUNNING, WAITING, FirstTasks, Query, merged_page
-from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
-from quorate.cluster.node.delays.early_runs import EarlyRuns
-from quorate.cluster.node.queues.peer_queries import PeerQueries
-from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
-from quorate.cluster.node.submitting.backlog import Backlog
-from quorate.cluster.values.views import QueuesView, RunNowView, UnfinishedPage
-from quorate.consensus import KeyService
+from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.values.views import DelayedPage, QueuesView, RunNowView, UnfinishedPage
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class QueueParts:
-    """`partition_count` returns the number of partitions of the task topic, or 0 if it is unknown."""
+class QueueApi:
+    """A base class of `Node`. The methods are thread-safe, and need a started node."""
 
-    keys: KeyService
-    backlog: Backlog
-    peers: PeerQueries
-    waiting: WaitingTasks
-    delayed: DelayedTasks
-    early: EarlyRuns
-    partition_count: Callable[[], int]
-
-
-class QueueAnswers:
-    """Base of `Node` with the methods for looking into the queues. They are thread-safe, and need a started node."""
-
-    _queue_parts: QueueParts
+    _components: ApiComponents
 
     def queues(self) -> QueuesView:
         """Return the cluster's waiting and running tasks by handler, from the nodes' latest reports."""
-        return self._queue_parts.backlog.queues()
+        return self._components.queues.backlog.queues()
 
     def unfinished(
         self, state: str, *, handler: str, tenant: str, with_arguments: bool, cursor: str, limit: int, timeout_s: float
@@ -63,7 +44,23 @@ class QueueAnswers:
             return self._waiting(query, timeout_s)
         if state == RUNNING:
             return self._running(query, timeout_s)
-        return self._queue_parts.delayed.unfinished(query, timeout_s)
+        return self._components.queues.delayed.unfinished(query, timeout_s)
+
+    def delayed(self, handler: str, *, limit: int, timeout_s: float) -> DelayedPage:
+        """List tasks that are not due yet.
+
+        Args:
+            handler: A handler name, or an empty string for all handlers.
+            limit: Maximum number of tasks.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The tasks, earliest due time first, and how many of the delayed records were searched.
+
+        Raises:
+            Unavailable: Kafka did not respond in time.
+        """
+        return self._components.delayed.page(handler, limit, timeout_s)
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make delayed tasks and retries due immediately. A repeated call also applies to a retry that is newer.
@@ -76,10 +73,10 @@ class QueueAnswers:
         Returns:
             The result for each task.
         """
-        return self._queue_parts.early.run_now(keys, who=who, timeout_s=timeout_s)
+        return self._components.queues.early.run_now(keys, who=who, timeout_s=timeout_s)
 
     def _waiting(self, query: Query, timeout_s: float) -> UnfinishedPage:
-        parts = self._queue_parts
+        parts = self._components.queues
         replies = parts.peers.ask(query, timeout_s / 4).values()
         running = {key for reply in replies for key in reply.running_keys}
         rows = parts.waiting.read(query, [part for reply in replies for part in reply.parts], running, timeout_s / 2)
@@ -87,8 +84,8 @@ class QueueAnswers:
         return merged_page(query, rows, is_complete=0 < parts.partition_count() <= len(owned))
 
     def _running(self, query: Query, timeout_s: float) -> UnfinishedPage:
-        replies, first = self._queue_parts.peers.ask(query, timeout_s / 2), FirstTasks(query)
+        replies, collector = self._components.queues.peers.ask(query, timeout_s / 2), FirstTasks(query)
         for reply in replies.values():
-            first.add(reply.tasks, reply.stop)
-        nodes = {session.node for session in self._queue_parts.keys.sessions() if session.open}
-        return first.page(is_complete=nodes <= replies.keys())
+            collector.add(reply.tasks, reply.stop)
+        nodes = {session.node for session in self._components.queues.keys.sessions() if session.open}
+        return collector.page(is_complete=nodes <= replies.keys())

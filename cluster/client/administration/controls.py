@@ -1,0 +1,175 @@
+"""The methods of `Client` for handlers, unique values, limits and pauses."""
+
+from __future__ import annotations
+
+from quorate.cluster.client.administration.blocking_calls import BlockingCalls
+from quorate.cluster.client.caller import caller
+from quorate.cluster.values.views import HandlersView, LimitsView
+
+
+class ControlMethods(BlockingCalls):
+    """A base class of `Client`."""
+
+    def handlers(self) -> list[HandlersView]:
+        """Return each node's handler sources, and the tasks that are waiting for missing handlers.
+
+        Returns:
+            One `HandlersView` per node. Nodes that do not respond are omitted.
+        """
+        return self._run(self._conversation.ask_each("Handlers"))
+
+    def reload_handlers(self, name: str = "") -> list[HandlersView]:
+        """Reload handler code in new worker processes, without losing, repeating or pausing tasks.
+
+        The reload continues in the background; call `handlers` to see the outcome. If the new version cannot be loaded,
+        the old one keeps running.
+
+        Args:
+            name: The handler source to reload; all by default.
+
+        Returns:
+            One `HandlersView` per node. Nodes that do not respond are omitted.
+
+        Raises:
+            Refused: No responding node has this source.
+        """
+        return self._run(self._conversation.ask_each("ReloadHandlers", name=name))
+
+    def rename_handler(self, old: str, new: str, *, who: str | None = None) -> HandlersView:
+        """Run the queued and future tasks of a missing handler with another handler.
+
+        While some node still has `old`, its tasks run there. The rename applies to all nodes and survives restarts,
+        until `unrename_handler` is called.
+
+        Args:
+            old: The name under which the tasks are submitted.
+            new: The handler that should run them.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The responding node's `HandlersView`.
+
+        Raises:
+            Refused: The rename is invalid.
+        """
+        return self._run(self._conversation.rename_handler(old, new, who or caller(), self._timeout_s))
+
+    def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
+        """Remove a rename. Tasks that have already been renamed keep the new name.
+
+        Args:
+            old: The old name that was passed to `rename_handler`.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The responding node's `HandlersView`.
+        """
+        return self._run(self._conversation.rename_handler(old, "", who or caller(), self._timeout_s))
+
+    def free_unique(self, value: str, *, who: str | None = None) -> int:
+        """End a deduplication window early, so that the next submit with `unique=value` is a new task.
+
+        Args:
+            value: The idempotency key.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The key of the task that had the value, or 0 if the value was already free.
+
+        Raises:
+            Refused: That task has not finished. Wait for it or cancel it first.
+        """
+        return self._run(self._conversation.free_unique(value, who or caller(), self._timeout_s))
+
+    def limits(self) -> LimitsView:
+        """Return the limits, pauses and purges in effect, and the recent changes, as a `LimitsView`."""
+        return self._run(self._conversation.ask("Limits", self._timeout_s))
+
+    def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
+        """Set a rate limit, concurrency limit or capacity. It survives restarts until it is cleared.
+
+        The subjects are:
+
+        - `"rate:NAME"`: Tasks of a handler that start per minute, in the whole cluster.
+        - `"total:NAME"`: Concurrent tasks of a handler, in the whole cluster.
+        - `"tenant:NAME"`: Concurrent tasks of a handler per tenant, in the whole cluster.
+        - `"handler:NAME"`, `"lane:NAME"`: Concurrent tasks of a handler or lane, on each node.
+        - `"workers"`, `"io-threads"`, `"loop-tasks"`: Worker processes, I/O threads and asyncio tasks, on each node.
+        - `"max-backlog-s"`: The seconds of queued work above which submits raise `Exhausted`.
+
+        Args:
+            subject: One of the subjects above.
+            value: The limit, at least 1.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The limits, pauses and purges now in effect.
+
+        Raises:
+            Refused: The subject is unknown or the value is out of range.
+        """
+        return self._change_limit("set", subject, value, who)
+
+    def clear_limit(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Remove a limit.
+
+        Args:
+            subject: A subject of `set_limit`, or `"purge:handler:NAME"` to forget a purge.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The limits, pauses and purges now in effect.
+
+        Raises:
+            Refused: The subject is invalid.
+        """
+        return self._change_limit("clear", subject, None, who)
+
+    def pause(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Stop starting the tasks of a handler or lane. Running tasks finish, and submits are still accepted.
+
+        Args:
+            subject: `"handler:NAME"` or `"lane:NAME"`. `"source:NAME"` disables a handler source, and
+                `"node:HOST:PORT"` drains a node.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The limits, pauses and purges now in effect.
+
+        Raises:
+            Refused: The subject is invalid.
+        """
+        return self._change_limit("pause", subject, None, who)
+
+    def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Resume a paused handler or lane.
+
+        Args:
+            subject: The subject that was passed to `pause`.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The limits, pauses and purges now in effect.
+
+        Raises:
+            Refused: The subject is invalid.
+        """
+        return self._change_limit("resume", subject, None, who)
+
+    def purge(self, subject: str, *, who: str | None = None) -> LimitsView:
+        """Cancel every task of a handler or lane that was submitted before this call and has not started.
+
+        Args:
+            subject: `"handler:NAME"` or `"lane:NAME"`.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The limits, pauses and purges now in effect.
+
+        Raises:
+            Refused: The subject is invalid.
+        """
+        return self._change_limit("purge", subject, None, who)
+
+    def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
+        return self._run(self._conversation.change_limit(verb, subject, value, who or caller(), self._timeout_s))

@@ -1,0 +1,128 @@
+"""The methods of `Client` for node status, cluster membership and upgrades."""
+
+from __future__ import annotations
+
+from quorate.cluster.client.administration.blocking_calls import BlockingCalls
+from quorate.cluster.client.caller import caller
+from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
+
+
+class MemberMethods(BlockingCalls):
+    """A base class of `Client`."""
+
+    def nodes(self) -> list[NodeView]:
+        """Return each node's report on itself and its peers.
+
+        Returns:
+            One `NodeView` per node. Nodes that do not respond are omitted.
+        """
+        return self._run(self._conversation.ask_each("View"))
+
+    def machines(self) -> list[MachineView]:
+        """Return each node's report on its host: disk, memory, limits, clock and Kafka access.
+
+        Returns:
+            One `MachineView` per node, with the clocks adjusted to the same instant so that they can be compared. Nodes
+            that do not respond are omitted.
+        """
+        return self._run(self._conversation.machines())
+
+    def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
+        """Return each node's lanes and runners, and the cluster's backlog.
+
+        Args:
+            with_reasons: Include each node's recent scheduling decisions.
+
+        Returns:
+            One `LanesView` per node. Nodes that do not respond are omitted.
+        """
+        return self._run(self._conversation.ask_each("Lanes", with_reasons=with_reasons))
+
+    def runs(self, *, after_ms: int = 0) -> list[RunsView]:
+        """Return each node's run statistics, per handler and for the last hour.
+
+        Args:
+            after_ms: Include only periods that began after this time, in milliseconds since the Unix epoch.
+
+        Returns:
+            One `RunsView` per node. Nodes that do not respond are omitted.
+        """
+        return self._run(self._conversation.ask_each("Runs", after_ms=after_ms))
+
+    def labels(self) -> list[LabelView]:
+        """Return the measured cost of each handler and kind.
+
+        Returns:
+            One `LabelView` per handler, kind and measuring node.
+        """
+        return self._run(self._conversation.ask("Labels", self._timeout_s))
+
+    def members(self) -> list[MemberView]:
+        """Return the voting and non-voting nodes of the Raft group.
+
+        Returns:
+            One `MemberView` per node, as the first responding node sees it.
+        """
+        return self._run(self._conversation.ask("Members", self._timeout_s))
+
+    def add_member(self, node: str, timeout_s: float | None = None) -> list[str]:
+        """Add a voting member to the Raft group. The call is safe to repeat.
+
+        Args:
+            node: The new node's peer address (its `--listen`). The node must be running and waiting to join.
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Returns:
+            The peer addresses of the members after the change.
+
+        Raises:
+            Refused: The address is invalid.
+        """
+        return self._run(self._conversation.ask("AddMember", self._or_default(timeout_s), node=node))
+
+    def remove_member(self, node: str, timeout_s: float | None = None) -> list[str]:
+        """Remove a voting member from the Raft group. The call is safe to repeat.
+
+        Args:
+            node: The member's peer address. The node may be down; if it is running, stop it afterward.
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Returns:
+            The peer addresses of the members after the change.
+
+        Raises:
+            Refused: The address is invalid, or the node is the last member.
+        """
+        return self._run(self._conversation.ask("RemoveMember", self._or_default(timeout_s), node=node))
+
+    def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
+        """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
+
+        An upgrade finishes automatically once every node runs the new version. Afterward, older nodes are refused until
+        they are upgraded. Stop any that still run.
+
+        Args:
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Returns:
+            The peer addresses of the nodes that were holding up the upgrade.
+
+        Raises:
+            Refused: The leader or the responding node has not been upgraded, or the upgraded voters are not a quorum.
+        """
+        return self._run(self._conversation.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
+
+    def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
+        """Close a dead member's session, so that its tasks are taken over without waiting for its lease.
+
+        Call this only if you know that the node and all its workers have exited. The call is safe to repeat.
+
+        Args:
+            node: The member's peer address.
+            session: Its session number.
+            timeout_s: Deadline in seconds. The default is the client's.
+
+        Raises:
+            Refused: The session belongs to another node, or the node may still be running.
+        """
+        self._run(self._conversation.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))

@@ -1,0 +1,231 @@
+"""The methods of `Client` for inspecting queues and tasks, and for resolving dead tasks and tasks in doubt."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from quorate.cluster.client.administration.blocking_calls import BlockingCalls
+from quorate.cluster.client.caller import caller, utc_offset_s
+from quorate.cluster.values.task import OutputView
+from quorate.cluster.values.views import (
+    DeadFilter,
+    DeadPage,
+    DelayedPage,
+    DoubtsPage,
+    ExplainView,
+    HistoryPage,
+    OvertakenPage,
+    QueuesView,
+    ResolvedView,
+    RunNowView,
+    SettledPage,
+    TaskFilter,
+    UnfinishedPage,
+)
+
+DELAYED_SHOWN = 200
+
+
+class TaskMethods(BlockingCalls):
+    """A base class of `Client`."""
+
+    def queues(self) -> QueuesView:
+        """Count each handler's waiting and running tasks in the whole cluster.
+
+        Returns:
+            A `QueuesView`, which also has the age of each queue and the reason if it is not moving.
+        """
+        return self._run(self._conversation.ask("Queues", self._timeout_s))
+
+    def unfinished(
+        self,
+        state: str = "waiting",
+        *,
+        handler: str = "",
+        tenant: str = "",
+        with_arguments: bool = False,
+        cursor: str = "",
+        limit: int = 200,
+    ) -> Iterator[UnfinishedPage]:
+        """List the tasks in one state, from all nodes.
+
+        Waiting tasks are listed roughly oldest first, running tasks by key, and the others by due time. The pages are
+        not a snapshot: a task that changes its state in the meantime may be left out or repeated.
+
+        Args:
+            state: `"waiting"`, `"running"`, `"delayed"` or `"retrying"`. A retry that is due is `"waiting"`.
+            handler: List only this handler's tasks; all by default.
+            tenant: List only the tasks with this `tenant` option; all by default.
+            with_arguments: Include each task's encoded arguments.
+            cursor: The `cursor` of an earlier page, to continue after it.
+            limit: The maximum number of tasks per page, up to 500.
+
+        Yields:
+            One `UnfinishedPage` per request. A page can be empty without being the last.
+
+        Raises:
+            Refused: The state or cursor is invalid.
+        """
+        return self._pages(
+            lambda position: self._conversation.unfinished(
+                state, handler, tenant, with_arguments, position, limit, self._timeout_s
+            ),
+            cursor,
+            lambda page: page.cursor,
+        )
+
+    def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
+        """List the tasks that are not due yet, including those waiting for a retry.
+
+        Args:
+            handler: List only this handler's tasks; all by default.
+            limit: The maximum number of tasks, up to 1,000.
+
+        Returns:
+            A `DelayedPage` with the tasks that are due soonest.
+        """
+        return self._run(self._conversation.ask("Delayed", self._timeout_s, handler=handler, limit=limit))
+
+    def run_now(self, keys: Sequence[int], *, who: str | None = None) -> list[RunNowView]:
+        """Make delayed tasks and retries due immediately. They do not run again at their old time.
+
+        Pauses and limits still apply. The call is safe to repeat.
+
+        Args:
+            keys: The tasks' keys.
+            who: The name to log for the change. The default is `user@host`.
+
+        Returns:
+            One `RunNowView` per key. It has an error if the task is neither delayed nor waiting for a retry.
+        """
+        return self._run(self._conversation.run_now(keys, who or caller(), self._timeout_s))
+
+    def output(self, key: int) -> OutputView | None:
+        """Return the end of a task's printed and logged output.
+
+        Args:
+            key: The task's key.
+
+        Returns:
+            An `OutputView`, or `None` if no responding node has the output.
+        """
+        return self._run(self._conversation.output(key))
+
+    def history(self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200) -> Iterator[HistoryPage]:
+        """List recently finished runs from all nodes, newest first.
+
+        Args:
+            chosen: Which runs to list; all by default.
+            cursor: The `cursor` of an earlier page, to continue after it.
+            limit: The maximum number of runs per page.
+
+        Yields:
+            One `HistoryPage` per request. A page can be empty without being the last.
+
+        Raises:
+            Refused: The filter or cursor is invalid.
+        """
+        wanted = chosen or TaskFilter()
+        return self._pages(
+            lambda position: self._conversation.history(wanted, position, limit, self._timeout_s),
+            cursor,
+            lambda page: page.cursor,
+        )
+
+    def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
+        """Explain a task's state, such as why it has not run yet or why it ran twice.
+
+        Args:
+            key: The task's key.
+            zone_s: The UTC offset, in seconds, for times in the explanation. The default is this machine's.
+
+        Returns:
+            An `ExplainView` with the reasons and the task's runs in the history.
+        """
+        return self._run(self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
+
+    def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> Iterator[DeadPage]:
+        """List the tasks in the dead-letter queue that have not been retried or discarded.
+
+        Args:
+            chosen: Which tasks to list; `DeadFilter()` selects all. Tasks selected by key or place are listed even if
+                they have been retried or discarded.
+            with_arguments: Include each task's encoded arguments.
+
+        Yields:
+            One `DeadPage` per request.
+
+        Raises:
+            Refused: The filter is invalid.
+        """
+        return self._pages(
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s),
+            "",
+            lambda page: page.cursor,
+        )
+
+    def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> Iterator[SettledPage]:
+        """Retry or discard tasks in the dead-letter queue.
+
+        Nothing happens until you iterate over the result. It is safe to interrupt the iteration and call again: no task
+        is retried twice.
+
+        Args:
+            verb: `"retry"` to submit each task again under a new key, or `"discard"`.
+            chosen: Which tasks to retry or discard.
+            who: The name to record for the change. The default is `user@host`.
+
+        Yields:
+            One `SettledPage` per request.
+
+        Raises:
+            Refused: The verb or filter is invalid.
+        """
+        author = who or caller()
+        return self._pages(
+            lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s),
+            "",
+            lambda page: page.cursor,
+        )
+
+    def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
+        """List the tasks in doubt, whose check could not determine whether their effect happened.
+
+        Args:
+            keys: List only these tasks, if they are in doubt; all by default.
+            with_tasks: Also read each task's handler, arguments and attempts from Kafka.
+
+        Yields:
+            One `DoubtsPage` per request.
+        """
+        return self._pages(
+            lambda after: self._conversation.ask(
+                "Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks
+            ),
+            0,
+            lambda page: page.next,
+        )
+
+    def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:
+        """Record an operator's decision about tasks in doubt. The call is safe to repeat.
+
+        Args:
+            keys: The tasks' keys.
+            decision: `"executed"` if the effect happened, or `"retry"` to run the tasks again.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            One `ResolvedView` per key.
+
+        Raises:
+            Refused: The decision is invalid, or a key was never issued.
+        """
+        return self._run(self._conversation.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
+
+    def overtaken(self) -> OvertakenPage:
+        """List possible double effects: runs that were reported after their task had been claimed again.
+
+        Returns:
+            An `OvertakenPage` with the latest 1,000, newest first.
+        """
+        return self._run(self._conversation.ask("Overtaken", self._timeout_s))

@@ -1,0 +1,134 @@
+"""The node's API methods for node status, cluster membership and upgrades."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
+
+
+class ClusterApi:
+    """A base class of `Node`. The methods are thread-safe, and need a started node."""
+
+    _components: ApiComponents
+
+    def view(self) -> NodeView:
+        """Return this node's status, including its readiness, leader, peers and counters."""
+        return replace(self._components.views.node(), upgrade_waits_for=self._components.upgrade.waits_for())
+
+    def machine(self, *, timeout_s: float) -> MachineView:
+        """Inspect this node's disk, clock, resource limits and access to Kafka, as `quorate doctor` does.
+
+        Args:
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The measurements and any problems found.
+        """
+        return self._components.views.machine(self._components.handlers.view().sources, timeout_s=timeout_s)
+
+    def lanes(self, *, with_reasons: bool) -> LanesView:
+        """Report the load on this node's lanes and the cluster's backlog.
+
+        Args:
+            with_reasons: Whether to include why each handler is assigned to its lane.
+
+        Returns:
+            The lanes, runners, backlog and longest-running tasks.
+        """
+        return self._components.views.lanes(with_reasons=with_reasons)
+
+    def runs(self, *, after_ms: int) -> RunsView:
+        """Report run statistics for this node.
+
+        Args:
+            after_ms: Include only periods that started after this Unix time in milliseconds.
+
+        Returns:
+            Totals by handler, and statistics by period for up to the last hour.
+        """
+        return self._components.runs.view(after_ms)
+
+    def labels(self) -> list[LabelView]:
+        """Return the cluster's lane labels from this node's copy of the ledger."""
+        return self._components.views.labels()
+
+    def members(self) -> list[MemberView]:
+        """Return all voters, and the non-voting nodes that are connected to this node."""
+        return self._components.views.members()
+
+    def add_member(self, node: str, *, timeout_s: float) -> list[str]:
+        """Add a voter to the Raft group. Safe to repeat.
+
+        Args:
+            node: The node's peer address, as `host:port`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The peer addresses of the voters after the change.
+
+        Raises:
+            Refused: The address is invalid, or the group rejected the change.
+            Unavailable: The change was not confirmed in time.
+        """
+        return self._components.changes.change_members(self._components.keys.add_member, node, timeout_s)
+
+    def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
+        """Remove a voter from the Raft group. Safe to repeat.
+
+        Args:
+            node: The node's peer address, as `host:port`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The peer addresses of the voters after the change.
+
+        Raises:
+            Refused: The address is invalid, or the group rejected the change.
+            Unavailable: The change was not confirmed in time.
+        """
+        return self._components.changes.change_members(self._components.keys.remove_member, node, timeout_s)
+
+    def session_ended(self, node: str, session: int, *, timeout_s: float) -> None:
+        """Close the session of a node that has died, so that its claims can be taken over immediately.
+
+        Call this only after the node's process and all of its workers have exited. Safe to repeat.
+
+        Args:
+            node: The dead node's peer address.
+            session: The dead node's session number.
+            timeout_s: Deadline in seconds.
+
+        Raises:
+            Refused: The session belongs to another node, or the node may still be running.
+            Unavailable: No quorum responded in time.
+        """
+        self._components.changes.session_ended(node, session, timeout_s)
+
+    def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
+        """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
+
+        Args:
+            who: Name of the operator, for the log.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The peer addresses of the nodes that were holding up the upgrade.
+
+        Raises:
+            Refused: The leader has not been upgraded, or the upgraded voters are not a quorum.
+            Unavailable: No quorum responded in time.
+        """
+        return self._components.upgrade.force(who=who, timeout_s=timeout_s)
+
+    def await_majority(self, timeout_s: float) -> None:
+        """Wait until this node can reach a quorum.
+
+        Args:
+            timeout_s: Deadline in seconds.
+
+        Raises:
+            Unavailable: No quorum responded in time.
+        """
+        self._components.changes.await_majority(timeout_s)

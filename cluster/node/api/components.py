@@ -1,0 +1,63 @@
+"""The components of a node that implement its API. `node/parts.py` constructs them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from quorate.cluster.node.code.handlers import NodeHandlers
+from quorate.cluster.node.code.missing_handlers import MissingHandlers
+from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
+from quorate.cluster.node.delays.early_runs import EarlyRuns
+from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.members.upgrade import Upgrade
+from quorate.cluster.node.outcomes.cancels import Cancels
+from quorate.cluster.node.outcomes.dead import DeadTasks
+from quorate.cluster.node.outcomes.doubts import Doubts
+from quorate.cluster.node.outcomes.explanations import Explanations
+from quorate.cluster.node.outcomes.history import TaskHistory
+from quorate.cluster.node.outcomes.runs import NodeRuns
+from quorate.cluster.node.outcomes.tasks import NodeTasks
+from quorate.cluster.node.queues.peer_queries import PeerQueries
+from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
+from quorate.cluster.node.submitting.backlog import Backlog
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.views import NodeViews
+from quorate.consensus import KeyService
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueComponents:
+    """The components for listing queues. `partition_count` is that of the task topic, or 0 if it is unknown."""
+
+    keys: KeyService
+    backlog: Backlog
+    peers: PeerQueries
+    waiting: WaitingTasks
+    delayed: DelayedTasks
+    early: EarlyRuns
+    partition_count: Callable[[], int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ApiComponents:
+    """The components that the API methods call."""
+
+    keys: KeyService
+    submits: Submits
+    tasks: NodeTasks
+    cancels: Cancels
+    dead: DeadTasks
+    delayed: DelayedTasks
+    doubts: Doubts
+    history: TaskHistory
+    explanations: Explanations
+    views: NodeViews
+    runs: NodeRuns
+    changes: OperatorChanges
+    handlers: NodeHandlers
+    missing: MissingHandlers
+    schedules: Schedules
+    upgrade: Upgrade
+    queues: QueueComponents

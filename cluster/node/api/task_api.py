@@ -1,0 +1,107 @@
+"""The node's API methods for submitting, querying and cancelling tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus
+
+
+class TaskApi:
+    """A base class of `Node`. The methods are thread-safe, and need a started node."""
+
+    _components: ApiComponents
+
+    def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
+        """Validate tasks and store them in Kafka.
+
+        Args:
+            tasks: The tasks. A task without a key is given one.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            One result per task, in order. A task that was rejected or not stored has the error in its result.
+
+        Raises:
+            Unavailable: New keys were needed, and no quorum responded in time.
+        """
+        return self._components.submits.submit(tasks, timeout_s=timeout_s)
+
+    def reserve(self, count: int, *, timeout_s: float) -> range:
+        """Reserve keys for later submits.
+
+        Args:
+            count: Number of keys.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The keys, which are consecutive.
+
+        Raises:
+            Unavailable: `count` is out of range, or no quorum responded in time.
+        """
+        return self._components.submits.reserve(count, timeout_s=timeout_s)
+
+    def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
+        """Look up the state of tasks.
+
+        Args:
+            keys: The task keys.
+            with_result: Whether to include the results of finished tasks.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            One status per key, in order.
+        """
+        return self._components.tasks.status(keys, with_result=with_result, timeout_s=timeout_s)
+
+    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+        """Count tasks by state.
+
+        Args:
+            keys: Ranges of task keys, in ascending order and not overlapping.
+
+        Returns:
+            The counts, and the keys of the tasks that have not finished.
+        """
+        return self._components.tasks.count(keys)
+
+    def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """Wait until this node's copy of the ledger shows that the tasks have finished.
+
+        Args:
+            keys: The task keys.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The keys that were still unfinished at the deadline or when the node stopped. Empty if all tasks finished.
+        """
+        return self._components.tasks.wait(keys, timeout_s=timeout_s)
+
+    def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
+        """Cancel tasks, so that no new attempt starts and running attempts are interrupted. Safe to repeat.
+
+        Args:
+            keys: The task keys.
+            is_forced: Whether to kill the worker of a task that ignores the interruption.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The result of the cancellation for each task.
+
+        Raises:
+            Unavailable: No quorum responded in time.
+        """
+        return self._components.cancels.cancel(keys, is_forced=is_forced, timeout_s=timeout_s)
+
+    def output(self, key: int) -> OutputView | None:
+        """Return the output that this node captured from a task.
+
+        Args:
+            key: The task key.
+
+        Returns:
+            The output, or None if this node has none.
+        """
+        return self._components.tasks.output(key)
