@@ -8,7 +8,7 @@ from collections.abc import Callable
 STOP_S = 10.0
 
 
-def hear_of_broken_threads(failed: Callable[[BaseException], None]) -> None:
+def report_thread_crashes(failed: Callable[[BaseException], None]) -> None:
     """Call `failed` for an uncaught exception in any thread, including those of libraries.
 
     Otherwise a process whose server thread has died would look alive but answer no requests.

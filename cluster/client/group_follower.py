@@ -20,13 +20,13 @@ from quorate.executor.encoding.payload import lost_value
 
 POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
-RESULTS_AT_ONCE = 256
+RESULTS_PER_CALL = 256
 
 Runs = list[int]  # run-length encoded keys; see `rpc/key_runs.py`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ended:
+class EndedTask:
     """A finished task with its encoded `result`, or the `error` that explains why it has none."""
 
     key: int
@@ -38,7 +38,7 @@ class Ended:
 FINAL = frozenset({TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED})
 
 
-class Left:
+class RemainingTasks:
     """The tasks that `next_ended` has not returned yet, either `open` or `ended`, and when the iteration started."""
 
     def __init__(self, keys: Sequence[int], started_at: float) -> None:
@@ -75,15 +75,15 @@ class GroupFollower:
                 return ended
             yield from self._pause(started_at, timeout_s, counts.total - counts.finished, _keys(unfinished))
 
-    def next_ended(self, remaining: Left, timeout_s: float) -> Steps[list[Ended]]:
+    def next_ended(self, remaining: RemainingTasks, timeout_s: float) -> Steps[list[EndedTask]]:
         """Wait for some `remaining` tasks to finish, remove them and return their outcomes. Raises as `wait` does."""
         while True:
             if not remaining.ended:
                 _, parts = yield from self._count_parts(_parts(remaining.open), remaining.started_at + timeout_s + 1.0)
                 still_open = set(_keys(parts))
                 remaining.ended, remaining.open = sorted(remaining.open - still_open), still_open
-            batch, remaining.ended = remaining.ended[:RESULTS_AT_ONCE], remaining.ended[RESULTS_AT_ONCE:]
-            finished: list[Ended] = []
+            batch, remaining.ended = remaining.ended[:RESULTS_PER_CALL], remaining.ended[RESULTS_PER_CALL:]
+            finished: list[EndedTask] = []
             for status in (yield from self._statuses(batch, remaining.started_at + timeout_s + 1.0)):
                 is_without_result = status.result is None and not status.is_result_gone
                 if status.state not in FINAL or (status.state is TaskState.DONE and is_without_result):
@@ -130,29 +130,29 @@ class GroupFollower:
         first = yield from self._statuses(keys[:half], deadline)
         return first + (yield from self._statuses(keys[half:], deadline))
 
-    def _outcome(self, status: TaskStatus) -> Steps[Ended]:
+    def _outcome(self, status: TaskStatus) -> Steps[EndedTask]:
         key, state = status.key, status.state
         match state:
             case TaskState.DONE if status.is_result_gone:  # another node may still have the result
                 try:
-                    return Ended(key=key, state=state, result=(yield from self._conversation.result(key, 1.0)))
+                    return EndedTask(key=key, state=state, result=(yield from self._conversation.result(key, 1.0)))
                 except (ResultGone, WaitTimeout) as error:
-                    return Ended(key=key, state=state, error=error)
+                    return EndedTask(key=key, state=state, error=error)
             case TaskState.DONE if status.result is not None and (why := lost_value(status.result)) is not None:
-                return Ended(
+                return EndedTask(
                     key=key,
                     state=state,
                     error=ResultGone(f"task {key} succeeded, but its result is not available: {why}"),
                 )
             case TaskState.DONE:
-                return Ended(key=key, state=state, result=status.result)
+                return EndedTask(key=key, state=state, result=status.result)
             case TaskState.CANCELLED:
-                return Ended(key=key, state=state, error=WasCancelled(f"task {key} was cancelled"))
+                return EndedTask(key=key, state=state, error=WasCancelled(f"task {key} was cancelled"))
             case TaskState.EXPIRED:
-                return Ended(key=key, state=state, error=TaskDead(f"task {key} expired before it could start"))
+                return EndedTask(key=key, state=state, error=TaskDead(f"task {key} expired before it could start"))
             case _:
                 error_text = status.error or f"task {key} failed permanently"
-                return Ended(key=key, state=state, error=TaskDead(error_text, status.error_classes))
+                return EndedTask(key=key, state=state, error=TaskDead(error_text, status.error_classes))
 
 
 def _parts(keys: Iterable[int]) -> list[Runs]:

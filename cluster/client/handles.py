@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, overload
 
-from quorate.cluster.client.group_follower import Ended, GroupFollower, Left
+from quorate.cluster.client.group_follower import EndedTask, GroupFollower, RemainingTasks
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import Cancellation, TaskCounts, TaskState, TaskStatus
 from quorate.executor import decode_value
@@ -265,7 +265,7 @@ class TaskGroup(_Group[TaskHandle]):
             WaitTimeout: Some tasks did not finish in time. They are not cancelled.
             Unavailable: No node responded.
         """
-        remaining = Left(self.keys, self._follower.now())
+        remaining = RemainingTasks(self.keys, self._follower.now())
         while remaining:
             yield from map(_finished, self._run(self._follower.next_ended(remaining, timeout_s)))
 
@@ -310,7 +310,7 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
 
     async def results(self, timeout_s: float = TIMEOUT_S) -> AsyncIterator[Finished]:
         """Iterate with `async for` over the tasks as they finish. See `TaskGroup.results`."""
-        remaining = Left(self.keys, self._follower.now())
+        remaining = RemainingTasks(self.keys, self._follower.now())
         while remaining:
             for one in await self._run(self._follower.next_ended(remaining, timeout_s)):
                 yield _finished(one)
@@ -320,6 +320,6 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
         return await self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
 
 
-def _finished(one: Ended) -> Finished:
+def _finished(one: EndedTask) -> Finished:
     value = None if one.result is None else decode_value(one.result)
     return Finished(key=one.key, state=one.state, value=value, error=one.error)

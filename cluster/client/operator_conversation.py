@@ -34,7 +34,7 @@ from quorate.cluster.values.views import (
 )
 
 REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
-DEAD_TASKS_A_CALL = 200
+DEAD_TASKS_PER_CALL = 200
 
 Answer = TypeVar("Answer")
 
@@ -95,12 +95,12 @@ class OperatorConversation(Conversation):
         return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
     def dead(self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float) -> Steps[DeadPage]:
-        fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_A_CALL}
+        fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
         return self.ask("Dead", timeout_s, with_arguments=with_arguments, **fields)
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
         """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""
-        fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_A_CALL}
+        fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
         return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:

@@ -21,7 +21,7 @@ from typing import Protocol
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import NewTask, Submitted
 
-GATHERED_TASKS_MAX = 1000  # the limit of one message
+BATCH_TASKS_MAX = 1000  # the limit of one message
 SENDER_GRACE_S = 0.1  # extra wait, because the sender's answer is more informative than a timeout
 
 
@@ -100,7 +100,7 @@ class SubmitBatcher:
 
     def _send_waiting(self, this_caller: _Caller) -> None:
         with self._lock:  # batch from the end: `this_caller` was the newest caller when it became the sender
-            batch, self._waiting = self._waiting[-GATHERED_TASKS_MAX:], self._waiting[:-GATHERED_TASKS_MAX]
+            batch, self._waiting = self._waiting[-BATCH_TASKS_MAX:], self._waiting[:-BATCH_TASKS_MAX]
         answers: Sequence[Submitted] = ()
         try:
             left_s = max(0.0, this_caller.deadline - time.monotonic())
@@ -158,7 +158,7 @@ class AsyncSubmitBatcher:
         batch: list[_AsyncCaller] = []
         try:
             while self._waiting:
-                batch, self._waiting = (self._waiting[:GATHERED_TASKS_MAX], self._waiting[GATHERED_TASKS_MAX:])
+                batch, self._waiting = (self._waiting[:BATCH_TASKS_MAX], self._waiting[BATCH_TASKS_MAX:])
                 try:
                     tasks = [one.task for one in batch]
                     on_keys = partial(_record_keys, batch)

@@ -16,8 +16,8 @@ from operator import sub
 import psutil
 
 SAMPLE_EVERY_S = 0.5
-GATHER_ABOVE = 0.6  # pin when the process uses more than this fraction of a core
-SPREAD_BELOW = 0.3
+PIN_ABOVE = 0.6  # pin when the process uses more than this fraction of a core
+UNPIN_BELOW = 0.3
 MOVE_MARGIN = 0.3  # move if other processes use this much less of another core
 BUSY_THREAD_SHARE = 0.01  # threads below this fraction of a core stay unpinned, as do the programs that they start
 
@@ -28,7 +28,7 @@ def choose_core(pinned_core: int | None, process_load: float, core_loads: Mappin
     `pinned_core` is the current choice, and `process_load` is this process's recent CPU use in cores. `core_loads` is
     the use of each allowed core by all processes.
     """
-    if len(core_loads) < 2 or process_load < (GATHER_ABOVE if pinned_core is None else SPREAD_BELOW):
+    if len(core_loads) < 2 or process_load < (PIN_ABOVE if pinned_core is None else UNPIN_BELOW):
         return None
     others = {core: share - process_load if core == pinned_core else share for core, share in core_loads.items()}
     quietest = min(others, key=lambda core: others[core])

@@ -58,7 +58,7 @@ class Housekeeping:
             self._limits.has_changed.wait(STATUS_EVERY_S)
             self._limits.has_changed.clear()
             self._limits.apply(self._executor)
-            self._absent.look()
+            self._absent.update()
             status = self._status()
             self._keys.broadcast_status(encode_news(status))
             self._backlog.count([status, *self._others.refresh()])

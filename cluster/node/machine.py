@@ -25,7 +25,7 @@ SHARED_SETTINGS = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix") 
 KAFKA_TIMEOUT_S = 8.0
 
 
-def look_around(
+def inspect_machine(
     settings: NodeSettings,
     *,
     nodes: int,

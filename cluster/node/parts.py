@@ -308,7 +308,7 @@ class Parts:
                 self._history.store,
                 lambda: core.handlers.set_disabled(limits.state().paused_sources()),
                 LastWill(settings.listen, keys, executor, files).renew,
-                VoteKeeper(keys, settings.replace_after_s).look,
+                VoteKeeper(keys, settings.replace_after_s).update,
                 OrderKeeper(keys, core.orders).propose,
             ),
             failed=failed,

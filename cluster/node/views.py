@@ -14,7 +14,7 @@ from quorate.cluster.engine.tables.drains import drained_nodes
 from quorate.cluster.engine.tables.labels import LabelsTable, routing_labels
 from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.node.limits.limits_view import limits_view
-from quorate.cluster.node.machine import look_around
+from quorate.cluster.node.machine import inspect_machine
 from quorate.cluster.node.members.drain import Drain
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.formats.owner_record import LedgerLoss
@@ -132,7 +132,7 @@ class NodeViews:
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
         """Inspect this node's machine. `sources` are its handler sources."""
-        return look_around(
+        return inspect_machine(
             self._settings,
             nodes=len(self._keys.members()),
             certificate_ends=self._keys.certificate_ends,

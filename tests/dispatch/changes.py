@@ -41,7 +41,7 @@ class Changes:
         self.start(f"n{len(self._world.nodes)}")
 
     def drain(self, node: Node, *, is_drained: bool = True) -> None:
-        node.is_drained = node.flow.is_resting = is_drained
+        node.is_drained = node.flow.is_drained = is_drained
         node.keep_soon()
         if is_drained:
             self._world.after(DRAIN_S, partial(self.drain, node, is_drained=False), node)

@@ -127,7 +127,7 @@ class Node:
         if self._spins > SPINS_MAX:
             raise Violation(f"busy loop on {self.name}")
         self._turn_in(max(TURN_S, wait_s))
-        if (flow.tenant_news.is_set() or self.shares) and not self._is_allotting:
+        if (flow.tenants_changed.is_set() or self.shares) and not self._is_allotting:
             self._is_allotting = True
             self._world.after(0.02, self._allot, self)
 
@@ -152,7 +152,7 @@ class Node:
     def _allot(self) -> None:
         """Negotiate the tenant limits, with a ledger that answers immediately."""
         world, self._is_allotting = self._world, False
-        self.flow.tenant_news.clear()
+        self.flow.tenants_changed.clear()
 
         def others(name: str) -> dict[int, Share]:
             nodes = (node for node in world.living() if node is not self and name in node.shares)
@@ -167,6 +167,6 @@ class Node:
             free = totals[name] - sum(share.held for share in others(name).values())
             if (share := Share(max(0, min(hold, free)), wanted)) != mine(name):
                 self.shares[name] = share
-                self.flow.tenant_news.set()
+                self.flow.tenants_changed.set()
                 self.inbox.wake()
         self.shares = {name: share for name, share in self.shares.items() if share != NO_SHARE}

@@ -75,7 +75,7 @@ def restore(
     must join with empty data directories.
     """
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
-    from quorate.cluster.node.topics.topics_owner import OF_ONE_LIFE
+    from quorate.cluster.node.topics.topics_owner import LEDGER_IDENTITY_VALUES
 
     with reporting_errors():
         target = data_dir / "ledger"
@@ -86,7 +86,8 @@ def restore(
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
         if not is_sure:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
-        for value in OF_ONE_LIFE:  # makes the node take over the topics and start its keys above those in Kafka
+        # Without these, the node will take over the topics and start its keys above those in Kafka.
+        for value in LEDGER_IDENTITY_VALUES:
             stored.unbind(value)
         try:
             moved = stored.begin_anew(target, listen)

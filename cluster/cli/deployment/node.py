@@ -29,7 +29,7 @@ from quorate.cluster.values.configuration.kafka_properties import overlaid, prop
 from quorate.cluster.values.configuration.own_node import OwnNode
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
-from quorate.cluster.watched_thread import hear_of_broken_threads
+from quorate.cluster.watched_thread import report_thread_crashes
 from quorate.executor.task import LogForm
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ def node(
 
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
-    from quorate.cluster.node.machine import look_around
+    from quorate.cluster.node.machine import inspect_machine
     from quorate.cluster.node.start_check import start_problems
     from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
@@ -117,7 +117,9 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     problems = [
         Finding(is_wrong=True, about=settings.name, sentence=problem) for problem in start_problems(settings, Guard.of)
     ]
-    machine = look_around(settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=certificate_expiry)
+    machine = inspect_machine(
+        settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=certificate_expiry
+    )
     print_findings([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
@@ -156,7 +158,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         running = Node(settings)
     except ConsensusError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
-    hear_of_broken_threads(running.fail)
+    report_thread_crashes(running.fail)
     address = settings.bound(settings.api)
     guard, own_node = admit_handlers(settings, Guard.of(settings))
     os.environ.update(own_node.variables())  # worker processes inherit them

@@ -21,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 
 class AbsentHandlers:
-    """The stored handler names. One thread calls `look`. `loaded` is the executor's live mapping of handlers.
+    """The stored handler names. One thread calls `update`. `loaded` is the executor's live mapping of handlers.
 
     Attributes:
         days: The handlers that were stored before the restart and have not been loaded since, each with the day on
@@ -38,9 +38,9 @@ class AbsentHandlers:
         except (OSError, ValueError, TypeError, AttributeError, OverflowError) as error:
             _log.warning("remote_handlers_not_read path=%s why=%s", self._path, error)
         self._stored = self.days
-        self.look()
+        self.update()
 
-    def look(self) -> None:
+    def update(self) -> None:
         """Compare the stored names with the loaded handlers, and rewrite the file if they differ."""
         today, loaded = int(time.time()) // DAY_S, dict(self._loaded)
         recent = {name: day for name, day in self.days.items() if today - day <= REMEMBERED_DAYS}

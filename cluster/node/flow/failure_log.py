@@ -10,7 +10,7 @@ from collections import Counter
 
 from quorate.executor.text.log_lines import LoggedTask
 
-LINES_A_SECOND_MAX = 50
+LINES_PER_SECOND_MAX = 50
 
 _log = logging.getLogger("quorate.tasks")
 
@@ -44,7 +44,7 @@ class FailureLog:
             self._second_ends_s, self._logged = now + 1.0, 0
 
     def _write(self, level: int, event: str, handler: str, key: int, attempt: int, why: str) -> None:
-        if self._logged >= LINES_A_SECOND_MAX:
+        if self._logged >= LINES_PER_SECOND_MAX:
             self._suppressed += 1
             return
         self._logged += 1

@@ -74,10 +74,10 @@ class FlowThread:
     """The `flow` thread. Any thread may use the public attributes and methods.
 
     Attributes:
-        is_resting: Set this to start no more tasks here. Waiting tasks are still lent.
+        is_drained: Set this to start no more tasks here. Waiting tasks are still lent.
         waiting: How many tasks wait outside the executor or are on offer, by handler and kind. This demand decides the
             node's shares of cluster-wide limits and the size of its pools.
-        tenant_news: Set when `allot_tenants` should be called soon.
+        tenants_changed: Set when `allot_tenants` should be called soon.
     """
 
     def __init__(
@@ -103,9 +103,9 @@ class FlowThread:
             tasks.keys,
         )
         self.is_running, self.place, self.lose_ledger = tasks.is_task_running, tasks.place, tasks.life.lose_ledger
-        self.is_resting = False
+        self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
-        self.tenant_news = threading.Event()
+        self.tenants_changed = threading.Event()
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
         self._publish_s = self._awaited_until_s = 0.0
@@ -198,7 +198,7 @@ class FlowThread:
         self._publish(now)
 
     def _may_start(self) -> bool:
-        is_active = self._tasks.is_running and self._is_connected and not self.is_resting
+        is_active = self._tasks.is_running and self._is_connected and not self.is_drained
         return is_active and not self._tasks.life.is_isolating
 
     def _handle(self, item: Item, now: float, wall_ms: int) -> None:
@@ -281,7 +281,7 @@ class FlowThread:
         """Update the attributes that other threads read."""
         if self._queues.tenants.has_news:
             self._queues.tenants.has_news = False
-            self.tenant_news.set()
+            self.tenants_changed.set()
         if now >= self._publish_s:
             self._publish_s, state = now + TICK_S, self._tasks.state
             waiting = self._tasks.waiting()

@@ -17,7 +17,7 @@ from quorate.cluster.values.formats.envelope import decode_columns, decode_envel
 from quorate.cluster.values.formats.history_block import ERROR_BYTES_MAX, EndedRun, RunState
 from quorate.cluster.values.log.delay_tiers import due_ms
 
-KEPT_A_SECOND = 2_000
+SAMPLES_PER_SECOND = 2_000
 BURST = 5_000
 REOPEN_TOKENS = 100
 LONG_S = 0.001  # shorter runs are reported as 0
@@ -39,7 +39,7 @@ class RunSampler:
 
     def choose(self, keys: Sequence[int], run_s: Mapping[int, float], now_ms: int) -> Sequence[int]:
         """Return the keys to record. Long runs, which are those in `run_s`, may overdraw the bucket by one burst."""
-        self._tokens = min(BURST, self._tokens + max(0, now_ms - self._refilled_ms) * KEPT_A_SECOND / 1000)
+        self._tokens = min(BURST, self._tokens + max(0, now_ms - self._refilled_ms) * SAMPLES_PER_SECOND / 1000)
         self._refilled_ms = now_ms
         self._is_open = self._tokens >= (1 if self._is_open else REOPEN_TOKENS)
         if self._is_open and len(keys) <= self._tokens:

@@ -48,11 +48,11 @@ class HeldShares:
         session, until_s = self._keys.lease()
         if session != (previous := self.session):
             self.session, self._shares, self._is_new_session = session, {}, True
-            if previous:  # the caller must stop using the former session's shares, even if `is_known` stays false
+            if previous:  # the caller must stop using the former session's shares, even if `resolve` keeps failing
                 return False
         return bool(session) and until_s - time.monotonic() >= LEASE_LEFT_S
 
-    def is_known(self) -> bool:
+    def resolve(self) -> bool:
         """Try to resolve the outstanding request, and return whether there is none left."""
         self._resolve_pending()
         if self._pending is None and self._is_new_session:
@@ -63,10 +63,10 @@ class HeldShares:
 
     @property
     def is_unsettled(self) -> bool:
-        """Whether the last request was refused or unanswered, and `is_known` has not resolved it yet."""
+        """Whether the last request was refused or unanswered, and its result is still unknown."""
         return self._pending is not None
 
-    def mine(self, subject: str) -> Share:
+    def own_share(self, subject: str) -> Share:
         """Return this node's share of a limit."""
         return self._shares.get(subject, NOTHING)
 
@@ -78,11 +78,11 @@ class HeldShares:
         """Return the other nodes' shares of a limit, by session."""
         return {one: share for one, share in self._keys.shares(subject).items() if one != self.session}
 
-    def ask(self, totals: Mapping[str, int], requests: Mapping[str, ShareRequest]) -> bool:
+    def request(self, totals: Mapping[str, int], requests: Mapping[str, ShareRequest]) -> bool:
         """Request the shares that differ from the ledger's, and return whether there were any."""
         rows = []
         for subject, one in requests.items():
-            current = self.mine(subject)
+            current = self.own_share(subject)
             if current != (one.hold, one.wanted):
                 rows.append(ShareRow(subject, totals[subject], one.hold, one.wanted))
                 self._shares[subject] = Share(min(current.held, one.hold), one.wanted)

@@ -60,11 +60,11 @@ class SharedTotals:
                 return
 
     def _rebalance(self, totals: Mapping[str, int]) -> None:
-        own_shares = self._shares
-        if not own_shares.is_leased():
+        held = self._shares
+        if not held.is_leased():
             self._apply(dict.fromkeys(totals, 0))
             return
-        if not own_shares.is_known():
+        if not held.resolve():
             return
         turn = int(time.time() / TURN_S)
         use = self._executor.use({_handler(subject) for subject in totals})
@@ -76,10 +76,10 @@ class SharedTotals:
             if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
                 used = LocalUsage(total if queued else 0)
             requests[subject] = plan_share(
-                total, own_shares.session, own_shares.mine(subject), own_shares.others(subject), used, turn
+                total, held.session, held.own_share(subject), held.others(subject), used, turn
             )
         self._apply({subject: one.limit for subject, one in requests.items()})
-        own_shares.ask(totals, requests)
+        held.request(totals, requests)
 
     def _apply(self, shares: Mapping[str, int]) -> None:
         if shares != self._in_force:

@@ -15,7 +15,7 @@ from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
-LOOK_S = 0.05  # while this node holds or wants a share
+POLL_S = 0.05  # while this node holds or wants a share
 IDLE_POLL_S = 0.5
 TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
 
@@ -30,17 +30,17 @@ class TenantLeases:
 
     def stop(self) -> None:
         self._thread.stopping.set()
-        self._flow.tenant_news.set()
+        self._flow.tenants_changed.set()
         self._thread.stop()
 
     def _run(self) -> None:
         pause_s = IDLE_POLL_S
         while not self._thread.stopping.is_set():
-            self._flow.tenant_news.wait(pause_s)
-            self._flow.tenant_news.clear()
+            self._flow.tenants_changed.wait(pause_s)
+            self._flow.tenants_changed.clear()
             while self._update_shares() and not self._thread.stopping.is_set():
                 pass
-            pause_s = LOOK_S if self._shares.names() else IDLE_POLL_S
+            pause_s = POLL_S if self._shares.names() else IDLE_POLL_S
 
     def _update_shares(self) -> bool:
         """Update the shares once. Return True if the ledger answered a request, so there may be more to allot."""
@@ -48,15 +48,15 @@ class TenantLeases:
             self._flow.allot_tenants(TenantLimits.stop)
             return False
         shares, turn = self._shares, int(time.time() / TURN_S)
-        if not shares.is_known():
+        if not shares.resolve():
             return False
-        state = shares.session, shares.mine, shares.names(), shares.others, turn, time.monotonic()
+        state = shares.session, shares.own_share, shares.names(), shares.others, turn, time.monotonic()
         return self._request(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
     def _request(self, allotted: TenantShares) -> bool:
         shares = self._shares
-        if not shares.ask(allotted.totals, allotted.next_request(shares.mine, shares.others)):
+        if not shares.request(allotted.totals, allotted.next_request(shares.own_share, shares.others)):
             return False
         if shares.is_unsettled:  # a full ledger refuses every request until a name is given back
-            self._thread.stopping.wait(LOOK_S)
-        return shares.is_known()
+            self._thread.stopping.wait(POLL_S)
+        return shares.resolve()

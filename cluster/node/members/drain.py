@@ -49,7 +49,7 @@ class Drain:
         """Apply the setting. Call this about once per second, and after an operator's change."""
         drained = drained_nodes(self._limits())
         is_drained = self._node in drained
-        self._flow.is_resting = is_drained
+        self._flow.is_drained = is_drained
         self._keeper.set_drained(is_drained)
         if is_drained:
             self._executor.return_queued(lanes=tuple(Lane))

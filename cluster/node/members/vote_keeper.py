@@ -19,7 +19,7 @@ class VoteKeeper:
     def __init__(self, keys: KeyService, after_s: float) -> None:
         self._keys, self._after_s, self._votes = keys, after_s, Votes(after_s)
 
-    def look(self) -> None:
+    def update(self) -> None:
         """Make the next membership change, if one is due. Call this about once a second."""
         if not self._after_s:
             return

@@ -34,7 +34,7 @@ from quorate.executor.system.loopback import is_loopback
 
 IDENTITY = "cluster:identity"  # the unique value whose binding stores the identity
 LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes
-OF_ONE_LIFE = (IDENTITY, LOST)
+LEDGER_IDENTITY_VALUES = (IDENTITY, LOST)
 IDENTITY_BITS = 61
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 RETRY_S = 0.2

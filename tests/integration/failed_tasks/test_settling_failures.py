@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.operator_conversation import DEAD_TASKS_A_CALL
+from quorate.cluster.client.operator_conversation import DEAD_TASKS_PER_CALL
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 60.0
 VALUES = 150
-DEAD = 3 * DEAD_TASKS_A_CALL
+DEAD = 3 * DEAD_TASKS_PER_CALL
 
 
 def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> None:

@@ -140,7 +140,7 @@ def test_a_non_voting_node_replaces_a_lost_voter(group: Group) -> None:
     keeper = VoteKeeper(leader, after_s=0.2)
 
     def is_replaced() -> bool:
-        keeper.look()
+        keeper.update()
         return set(leader.members()) == {a, b, c, d} - {lost}
 
     eventually(is_replaced)

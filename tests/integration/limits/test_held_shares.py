@@ -39,17 +39,17 @@ def test_held_shares_are_known_again_when_the_quorum_returns(tmp_path: Path) -> 
         held = HeldShares(leader)
         assert held.is_leased()
         too_long = "total:" + "x" * 10_000
-        held.ask({too_long: 5}, {too_long: ShareRequest(limit=1, hold=1, wanted=1)})
+        held.request({too_long: 5}, {too_long: ShareRequest(limit=1, hold=1, wanted=1)})
 
         # When the other member is stalled meanwhile
         follower.on_message = stand_still  # runs on its Raft thread
         leader.send(two if leader is first else one, b"stand still")
         assert stands.wait(WITHIN_S)
-        assert not held.is_known()
+        assert not held.resolve()
         go_on.set()
 
         # Then the node learns its shares as soon as the quorum is back
         deadline = time.monotonic() + WITHIN_S
-        while not held.is_known():
+        while not held.resolve():
             assert time.monotonic() < deadline
-        assert held.mine(too_long).held == 0
+        assert held.own_share(too_long).held == 0

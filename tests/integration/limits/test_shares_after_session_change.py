@@ -21,17 +21,17 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         keys.wait_ready()
         held = HeldShares(keys)
         assert held.is_leased()
-        assert held.is_known()
-        held.ask({OLD: 1}, {OLD: ShareRequest(limit=0, hold=1, wanted=1)})
+        assert held.resolve()
+        held.request({OLD: 1}, {OLD: ShareRequest(limit=0, hold=1, wanted=1)})
 
         keys.close_session(held.session)  # as if the node had been suspended since `is_leased`
-        held.ask({NEW: 1}, {NEW: ShareRequest(limit=0, hold=1, wanted=1)})
+        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, hold=1, wanted=1)})
         assert keys.session != held.session
         assert list(keys.shares(NEW)) == [keys.session]
 
         held.is_leased()
         assert held.is_leased()
-        assert held.is_known()
-        assert (held.mine(OLD), held.mine(NEW)) == (NOTHING, Share(1, 1))
-        held.ask({NEW: 1}, {NEW: ShareRequest(limit=0, hold=0, wanted=0)})
+        assert held.resolve()
+        assert (held.own_share(OLD), held.own_share(NEW)) == (NOTHING, Share(1, 1))
+        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, hold=0, wanted=0)})
         assert not keys.shares(NEW)

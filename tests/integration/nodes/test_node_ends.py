@@ -11,7 +11,7 @@ import time
 import pytest
 
 from quorate.cluster.cli.deployment.node import EXIT_DELAY_S
-from quorate.cluster.watched_thread import hear_of_broken_threads
+from quorate.cluster.watched_thread import report_thread_crashes
 from tests.integration.nodes.test_node_start import words
 
 pytestmark = pytest.mark.integration
@@ -50,7 +50,7 @@ with _shutdown_watchdog(within_s=1):
 def test_an_exception_in_a_library_thread_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threading, "excepthook", threading.excepthook)
     broken: list[BaseException] = []
-    hear_of_broken_threads(broken.append)
+    report_thread_crashes(broken.append)
     for error in (MemoryError("no room"), SystemExit(0)):
 
         def serve(error: BaseException = error) -> None:

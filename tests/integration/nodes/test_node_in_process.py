@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.flow.failure_log import LINES_A_SECOND_MAX
-from quorate.cluster.node.limits.tenant_leases import LOOK_S
+from quorate.cluster.node.flow.failure_log import LINES_PER_SECOND_MAX
+from quorate.cluster.node.limits.tenant_leases import POLL_S
 from quorate.cluster.node.node import Node
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask
@@ -61,7 +61,7 @@ def test_a_failed_start_leaves_no_thread(kafka: str, topic_prefix: str, tmp_path
 
 
 def test_each_failure_of_a_burst_is_logged_or_counted(node: Node, caplog: pytest.LogCaptureFixture) -> None:
-    count = 10 * LINES_A_SECOND_MAX
+    count = 10 * LINES_PER_SECOND_MAX
 
     node.submit([NewTask(handler="fails_otherwise", arguments=encode_arguments([""], {}))] * count, timeout_s=WITHIN_S)
 
@@ -85,6 +85,6 @@ def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
     until(lambda: len(logged(caplog, "totals_not_shared")) >= 10, "the share is refused ten times", WITHIN_S)
     # Then
     refusals = logged(caplog, "totals_not_shared")
-    assert min(later.created - earlier.created for earlier, later in pairwise(refusals)) > LOOK_S / 2
+    assert min(later.created - earlier.created for earlier, later in pairwise(refusals)) > POLL_S / 2
     keys.share([ShareRow("other 0", 1, 0, 0)], timeout_s=WITHIN_S)
     until(lambda: keys.outcome(answer.key) is not None, "the task has run", WITHIN_S)

@@ -61,8 +61,8 @@ def turn_until(affinity: CoreAffinity, is_so: Callable[[], bool], pause_s: float
 
 
 def test_a_busy_thread_is_pinned_until_it_is_idle(busy: Busy, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(core_affinity, "GATHER_ABOVE", 0.2)  # a loaded machine may not give it more CPU
-    monkeypatch.setattr(core_affinity, "SPREAD_BELOW", 0.1)
+    monkeypatch.setattr(core_affinity, "PIN_ABOVE", 0.2)  # a loaded machine may not give it more CPU
+    monkeypatch.setattr(core_affinity, "UNPIN_BELOW", 0.1)
     affinity = CoreAffinity()
     assert busy.cores == CORES
     turn_until(affinity, lambda: len(busy.cores) == 1)

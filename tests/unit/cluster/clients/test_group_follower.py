@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import pytest
 
 from quorate.cluster.client.conversation import Ask, Conversation, Pause, Steps
-from quorate.cluster.client.group_follower import RESULTS_AT_ONCE, Ended, GroupFollower, Left
+from quorate.cluster.client.group_follower import RESULTS_PER_CALL, EndedTask, GroupFollower, RemainingTasks
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_runs
@@ -121,9 +121,9 @@ def test_who_waits_in_vain_hears_how_many_are_left(node: Node) -> None:
     assert node.now == pytest.approx(4.0)
 
 
-def ends(node: Node, keys: range, timeout_s: float = 60.0) -> list[Ended]:
-    following, left = GroupFollower(node.talk, keys), Left(keys, node.now)
-    told: list[Ended] = []
+def ends(node: Node, keys: range, timeout_s: float = 60.0) -> list[EndedTask]:
+    following, left = GroupFollower(node.talk, keys), RemainingTasks(keys, node.now)
+    told: list[EndedTask] = []
     while left:
         told += node.run(following.next_ended(left, timeout_s))
     return told
@@ -152,7 +152,7 @@ def test_results_that_do_not_fit_one_message_are_asked_for_in_several(node: Node
         node.done(key)
     assert [one.key for one in ends(node, range(1, 601))] == list(range(1, 601))
     assert node.asked.count("Count") == 1
-    assert node.results_max < RESULTS_AT_ONCE
+    assert node.results_max < RESULTS_PER_CALL
 
 
 def test_a_result_that_the_node_has_not_read_yet_is_asked_for_again(node: Node) -> None:

@@ -32,9 +32,9 @@ class Wire:
         self.error: BaseException | None = None
 
     def call(
-        self, tasks: Sequence[NewTask], timeout_s: float, told: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
-        told([one.key for one in tasks])
+        on_keys([one.key for one in tasks])
         self.calls.append([one.key for one in tasks])
         self.has_begun.release()
         assert self.may_end.acquire(timeout=WITHIN_S)
@@ -154,7 +154,7 @@ def test_whoever_comes_while_a_gathered_call_is_on_the_wire_waits_for_the_next(w
 def test_a_call_carries_no_more_than_a_message_does(
     wire: Wire, callers: Callers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(submit_batcher, "GATHERED_TASKS_MAX", 2)
+    monkeypatch.setattr(submit_batcher, "BATCH_TASKS_MAX", 2)
     callers.submit(1)
     assert wire.has_begun.acquire(timeout=WITHIN_S)
     for number in (2, 3, 4):
@@ -221,7 +221,7 @@ def test_the_asyncio_form_gathers_too_and_survives_a_cancelled_caller() -> None:
         calls: list[list[int]] = []
         gate = asyncio.Event()
 
-        async def call(tasks: Sequence[NewTask], timeout_s: float, told: object) -> list[Submitted]:
+        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys: object) -> list[Submitted]:
             calls.append([one.key for one in tasks])
             await gate.wait()
             return [Submitted(key=one.key) for one in tasks]
@@ -247,7 +247,7 @@ def test_a_closed_asyncio_form_leaves_nobody_waiting() -> None:
     async def session() -> None:
         has_begun = asyncio.Event()
 
-        async def call(tasks: Sequence[NewTask], timeout_s: float, told: object) -> list[Submitted]:
+        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys: object) -> list[Submitted]:
             has_begun.set()
             await asyncio.Event().wait()
             return []

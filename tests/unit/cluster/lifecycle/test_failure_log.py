@@ -2,7 +2,7 @@ import logging
 
 import pytest
 
-from quorate.cluster.node.flow.failure_log import LINES_A_SECOND_MAX, FailureLog
+from quorate.cluster.node.flow.failure_log import LINES_PER_SECOND_MAX, FailureLog
 
 pytestmark = pytest.mark.unit
 
@@ -24,10 +24,10 @@ def test_suppressed_lines_are_counted_even_if_nothing_else_fails(
 ) -> None:
     failures = FailureLog()
     failures.turn(5.0, is_stopping=False)
-    for key in range(LINES_A_SECOND_MAX + 7):
+    for key in range(LINES_PER_SECOND_MAX + 7):
         failures.died("mail", key, 1, "no")
     failures.turn(5.5, is_stopping=False)
-    assert len(caplog.messages) == LINES_A_SECOND_MAX
+    assert len(caplog.messages) == LINES_PER_SECOND_MAX
 
     failures.turn(now, is_stopping=is_stopping)
     assert caplog.messages[-1].startswith("more_runs_failed count=7:")

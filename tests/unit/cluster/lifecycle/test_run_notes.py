@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.flow.run_notes import BURST, KEPT_A_SECOND, RunNotes
+from quorate.cluster.node.flow.run_notes import BURST, SAMPLES_PER_SECOND, RunNotes
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 
@@ -56,7 +56,7 @@ def test_of_a_flood_a_part_is_kept_spread_over_time_and_the_rest_is_counted(note
     for first in range(0, 100_000, 1000):  # in a second
         kept += notes.chosen(range(first, first + 1000))
         clock.now_ms += 10
-    assert len(kept) == len(set(kept)) == pytest.approx(BURST + KEPT_A_SECOND, abs=100)
+    assert len(kept) == len(set(kept)) == pytest.approx(BURST + SAMPLES_PER_SECOND, abs=100)
     assert notes.take()[1] == 100_000 - len(kept)
     assert kept[-1] > 90_000, "also of the newest"
     clock.now_ms += 60_000

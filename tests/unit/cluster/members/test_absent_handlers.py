@@ -27,7 +27,7 @@ def test_a_handler_that_is_loaded_and_then_disabled_is_forgotten(tmp_path: Path)
     loaded = {"resize": REMOTE}
     absent = AbsentHandlers(tmp_path, loaded)
     loaded.clear()
-    absent.look()
+    absent.update()
     assert not absent.days
     assert not AbsentHandlers(tmp_path, {}).days
 
