@@ -11,11 +11,11 @@ import sys
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.values.errors import Refused
 
-THEIRS, OURS = "celery", "quorate.celery"
-HOW = "set QUORATE_CELERY_ALIAS=1, or call quorate.celery.install_alias() before anything imports celery"
+CELERY, REPLACEMENT = "celery", "quorate.celery"
+INSTALL_HINT = "set QUORATE_CELERY_ALIAS=1, or call quorate.celery.install_alias() before anything imports celery"
 
 
 def install_alias() -> None:
@@ -26,16 +26,16 @@ def install_alias() -> None:
     Raises:
         Refused: The real Celery has already been imported.
     """
-    if THEIRS in sys.modules and not is_installed():
-        raise Refused(f"the alias cannot be installed, because the real Celery is already imported; {HOW}")
+    if CELERY in sys.modules and not is_installed():
+        raise Refused(f"the alias cannot be installed, because the real Celery is already imported; {INSTALL_HINT}")
     for name, module in list(sys.modules.items()):
-        if name == OURS or name.startswith(f"{OURS}."):
-            sys.modules[THEIRS + name.removeprefix(OURS)] = module
+        if name == REPLACEMENT or name.startswith(f"{REPLACEMENT}."):
+            sys.modules[CELERY + name.removeprefix(REPLACEMENT)] = module
 
 
 def is_installed() -> bool:
     """Return whether `import celery` has resolved to Quorate in this process."""
-    return getattr(sys.modules.get(THEIRS), "__name__", None) == OURS
+    return getattr(sys.modules.get(CELERY), "__name__", None) == REPLACEMENT
 
 
 class _Loader:
@@ -43,18 +43,20 @@ class _Loader:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
-        del sys.modules[THEIRS]  # the empty module that Python created
+        del sys.modules[CELERY]  # the empty module that Python created
         install_alias()
 
 
 def find_spec() -> ModuleSpec:
     """Return a spec for `celery` whose loader installs the alias."""
-    return ModuleSpec(THEIRS, _Loader())  # type: ignore[arg-type]
+    return ModuleSpec(CELERY, _Loader())  # type: ignore[arg-type]
 
 
 def warn_of_foreign_tasks() -> None:
     """Warn if the real `celery.shared_task` has been used, because Celery would send those tasks to its own broker."""
     for finalizer in tuple(getattr(sys.modules.get("celery._state"), "_on_app_finalizers", ())):
         if getattr(finalizer, "__qualname__", "").startswith("shared_task."):
-            tell(f"some tasks are declared with the real celery.shared_task, so Quorate does not run them; {HOW}")
+            warn_once(
+                f"some tasks are declared with the real celery.shared_task, so Quorate does not run them; {INSTALL_HINT}"
+            )
             return

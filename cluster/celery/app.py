@@ -25,13 +25,13 @@ from quorate.cluster.celery.canvas import Signature, is_batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.control import Control
 from quorate.cluster.celery.current import applications, find_app, make_current
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.loading import discovery, django_site
 from quorate.cluster.celery.loading.declaration import declare, initialize, task_class, task_name
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
 from quorate.cluster.celery.publishing.submit_options import unused_options
 from quorate.cluster.celery.publishing.submits import NamedTask, submit, uses_json
-from quorate.cluster.celery.settings import OF_HANDLERS, Settings
+from quorate.cluster.celery.settings import HANDLER_SETTINGS, Settings
 from quorate.cluster.celery.signaling import worker_signals
 from quorate.cluster.celery.signaling.dispatch import ApplicationSignal
 from quorate.cluster.celery.task import Task as BaseTask
@@ -55,12 +55,12 @@ class _TaskClass:
     """Implements `app.Task`. A class that is given by name is imported on first use."""
 
     def __get__(self, app: Celery | None, owner: type | None = None) -> type[BaseTask]:
-        given = BaseTask if app is None else app.task_cls
-        found: type[BaseTask] = discovery.object_named(given) if isinstance(given, str) else given
+        configured = BaseTask if app is None else app.task_cls
+        found: type[BaseTask] = discovery.object_named(configured) if isinstance(configured, str) else configured
         return found
 
-    def __set__(self, app: Celery, kind: type[BaseTask]) -> None:
-        app.task_cls = kind
+    def __set__(self, app: Celery, task_type: type[BaseTask]) -> None:
+        app.task_cls = task_type
         for rebuild in app._rebuilds.values():  # Celery creates tasks lazily, so earlier ones get the class too
             rebuild()
 
@@ -105,10 +105,10 @@ class Celery:
         self._rebuilds: dict[str, Callable[[], None]] = {}
         self._related: list[tuple[discovery.Packages, str | None]] = []
         self._periodic: dict[str, Entry] = {}
-        self._conf = Settings(self._changed, tell)
+        self._conf = Settings(self._on_settings_changed, warn_once)
         self._conf.set_namespace(namespace)
-        given = {"broker_url": broker, "result_backend": backend, "include": include}
-        self._conf.update({name: value for name, value in given.items() if value})
+        explicit = {"broker_url": broker, "result_backend": backend, "include": include}
+        self._conf.update({name: value for name, value in explicit.items() if value})
         self._conf.update({name: value for name, value in settings.items() if value is not None})
         if config_source is not None:
             self.config_from_object(config_source)
@@ -161,35 +161,35 @@ class Celery:
 
     def add_task(self, function: Callable[..., Any], options: Mapping[str, Any]) -> BaseTask:
         """Make `function` a task with these options and return it. Raises `Refused` if another function has the same task name."""
-        rest = dict(options)
-        name = rest.pop("name", None) or task_name(function, self.main)
-        base = rest.pop("base", None)
-        known = self.tasks.get(name)
-        if known is not None and qualified_name(known) != qualified_name(function):
+        task_options = dict(options)
+        name = task_options.pop("name", None) or task_name(function, self.main)
+        base = task_options.pop("base", None)
+        existing = self.tasks.get(name)
+        if existing is not None and qualified_name(existing) != qualified_name(function):
             raise Refused(
-                f"two tasks are named {name!r}: {qualified_name(known)} and {qualified_name(function)}; rename one with name="
+                f"two tasks are named {name!r}: {qualified_name(existing)} and {qualified_name(function)}; rename one with name="
             )
-        kind = task_class(base or self.Task, self, name, function, rest)
-        task: BaseTask = object.__new__(kind)
-        initialize(task, kind, function)
+        task_type = task_class(base or self.Task, self, name, function, task_options)
+        task: BaseTask = object.__new__(task_type)
+        initialize(task, task_type, function)
 
         def rebuild() -> None:
             if base is None:
-                initialize(task, task_class(self.Task, self, name, function, rest), function)
-                self._keep(task)
+                initialize(task, task_class(self.Task, self, name, function, task_options), function)
+                self._register(task)
 
         self._rebuilds[name] = rebuild
-        return self._keep(task)
+        return self._register(task)
 
     def register_task(self, task: BaseTask | type[BaseTask]) -> BaseTask:
         """Register a task that is written as a class with a `run` method, and return its instance."""
-        made = task() if isinstance(task, type) else task
-        made.app = self
-        made.name = made.name or f"{type(made).__module__}.{type(made).__name__}"
-        self._rebuilds.pop(made.name, None)
-        return self._keep(made)
+        instance = task() if isinstance(task, type) else task
+        instance.app = self
+        instance.name = instance.name or f"{type(instance).__module__}.{type(instance).__name__}"
+        self._rebuilds.pop(instance.name, None)
+        return self._register(instance)
 
-    def _keep(self, task: BaseTask) -> BaseTask:
+    def _register(self, task: BaseTask) -> BaseTask:
         self.tasks[task.name] = task
         self._declare(task)
         return task
@@ -197,8 +197,8 @@ class Celery:
     def _declare(self, task: BaseTask) -> None:
         declare(task, partial(self.tasks.__getitem__, task.name))
 
-    def _changed(self, names: set[str]) -> None:
-        if names & OF_HANDLERS:
+    def _on_settings_changed(self, names: set[str]) -> None:
+        if names & HANDLER_SETTINGS:
             for task in self.tasks.values():
                 self._declare(task)
 
@@ -216,8 +216,8 @@ class Celery:
     def load_tasks(self) -> None:
         """Import the modules named by `include`, `imports` and `autodiscover_tasks`. Workers call this at startup."""
         django_site.set_up()
-        for named in (self.conf.include, self.conf.imports):
-            discovery.import_related(named or (), None)
+        for modules in (self.conf.include, self.conf.imports):
+            discovery.import_related(modules or (), None)
         while self._related:
             discovery.import_related(*self._related.pop(0))
 
@@ -280,30 +280,35 @@ class Celery:
         self._periodic.clear()
         self.on_after_configure.send(self)
         self.on_after_finalize.send(self)
-        entries = {name: entry_of(name, given) for name, given in self.conf.beat_schedule.items()} | self._periodic
-        wanted = [self._schedule(entry, prefix) for entry in entries.values()]
-        calls = self.client.schedules
-        known = [one.name for one in calls.list(coming=0) if one.name.startswith(prefix)]
+        entries = {
+            name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()
+        } | self._periodic
+        desired = [self._schedule(entry, prefix) for entry in entries.values()]
+        schedules = self.client.schedules
+        existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
         if (database := self._database) is not None:
             database.store(entries.values(), str(self.timezone))
-            wanted, known = [database.sync_schedule], [name for name in known if not name.startswith(database.prefix)]
-        elif django_beat.is_configured(self) and any(name.startswith(prefix + django_beat.ROWS) for name in known):
+            desired, existing = (
+                [database.sync_schedule],
+                [name for name in existing if not name.startswith(database.prefix)],
+            )
+        elif django_beat.is_configured(self) and any(name.startswith(prefix + django_beat.ROWS) for name in existing):
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
-        gone = sorted(set(known) - {one.name for one in wanted})
-        changed = [one.name for one in wanted if calls.add_made(one, replace=True)]
-        for name in gone:
-            calls.remove(name)
-        return ScheduleChanges(changed, gone)
+        removed = sorted(set(existing) - {schedule.name for schedule in desired})
+        changed = [schedule.name for schedule in desired if schedules.add_made(schedule, replace=True)]
+        for name in removed:
+            schedules.remove(name)
+        return ScheduleChanges(changed, removed)
 
     def _schedule(self, entry: Entry, prefix: str) -> Schedule:
         task = self.tasks.get(entry.task)
-        for sentence in unused_options(entry.task, entry.options):
-            tell(sentence)
+        for warning in unused_options(entry.task, entry.options):
+            warn_once(warning)
         for option in ("countdown", "eta", "headers", "ignore_result"):
             if entry.options.get(option) is not None:
-                tell(f"schedule {entry.name!r}: the option {option} is ignored")
+                warn_once(f"schedule {entry.name!r}: the option {option} is ignored")
         if task is not None and not is_batchable(task):
-            tell(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
+            warn_once(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
         is_json = uses_json(self, entry.options.get("serializer") or (task and task.serializer))
         args, kwargs = dump_call(StoredCall(list(entry.args), dict(entry.kwargs)), is_json=is_json)
         return schedule_of(replace(entry, args=args, kwargs=kwargs), prefix, str(self.timezone))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NoReturn, Protocol, TypeVar
 
-from quorate.cluster.celery.publishing.submit_options import NEXT
+from quorate.cluster.celery.publishing.submit_options import CHAIN_ADVICE
 from quorate.cluster.celery.publishing.submits import Application, NamedTask, submit_all
 from quorate.cluster.celery.results import AsyncResult, wait_for_all
 from quorate.cluster.values.errors import Refused
@@ -97,24 +97,24 @@ class Signature:
         self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> AsyncResult:
         """Submit the call with additional arguments and options, as `Task.apply_async` does."""
-        whole = self.clone(args, kwargs, **options)
-        return self.type.apply_async(whole.args, whole.kwargs, **whole.options)
+        call = self.clone(args, kwargs, **options)
+        return self.type.apply_async(call.args, call.kwargs, **call.options)
 
     def apply(self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any) -> AsyncResult:
         """Run the call in this process, as `Task.apply` does."""
-        whole = self.clone(args, kwargs, **options)
-        return self.type.apply(whole.args, whole.kwargs, **whole.options)
+        call = self.clone(args, kwargs, **options)
+        return self.type.apply(call.args, call.kwargs, **call.options)
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        whole = self.clone(args, kwargs)
-        return self.type(*whole.args, **whole.kwargs)
+        call = self.clone(args, kwargs)
+        return self.type(*call.args, **call.kwargs)
 
     def __or__(self, other: object) -> Workflow:
         return chain(self, other)
 
     def link(self, other: object) -> NoReturn:
         """Raise `Refused`, because callbacks are not supported."""
-        raise Refused(f"{self}.link() is not supported; {NEXT}")
+        raise Refused(f"{self}.link() is not supported; {CHAIN_ADVICE}")
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Signature) and (self.task, self.args, self.kwargs) == (
@@ -127,8 +127,8 @@ class Signature:
         return hash(self.task)
 
     def __repr__(self) -> str:
-        told = [*map(repr, self.args), *(f"{name}={value!r}" for name, value in self.kwargs.items())]
-        return f"{self.task}({', '.join(told)})"
+        arguments = [*map(repr, self.args), *(f"{name}={value!r}" for name, value in self.kwargs.items())]
+        return f"{self.task}({', '.join(arguments)})"
 
 
 class GroupResult:
@@ -148,23 +148,23 @@ class GroupResult:
     join = get
 
     def ready(self) -> bool:
-        return all(one.ready() for one in self.results)
+        return all(result.ready() for result in self.results)
 
     def successful(self) -> bool:
-        return all(one.successful() for one in self.results)
+        return all(result.successful() for result in self.results)
 
     def failed(self) -> bool:
-        return any(one.failed() for one in self.results)
+        return any(result.failed() for result in self.results)
 
     def waiting(self) -> bool:
         return not self.ready()
 
     def completed_count(self) -> int:
-        return sum(one.successful() for one in self.results)
+        return sum(result.successful() for result in self.results)
 
     def revoke(self, terminate: bool = False, **unused: object) -> None:
-        for one in self.results:
-            one.revoke(terminate)
+        for result in self.results:
+            result.revoke(terminate)
 
     def __len__(self) -> int:
         return len(self.results)
@@ -172,8 +172,8 @@ class GroupResult:
     def __iter__(self) -> Iterator[AsyncResult]:
         return iter(self.results)
 
-    def __getitem__(self, place: int) -> AsyncResult:
-        return self.results[place]
+    def __getitem__(self, index: int) -> AsyncResult:
+        return self.results[index]
 
 
 class group:
@@ -183,20 +183,20 @@ class group:
     """
 
     def __init__(self, *calls: Signature | Iterable[Signature]) -> None:
-        given: Any = calls[0] if len(calls) == 1 and not isinstance(calls[0], Signature) else calls
-        self.tasks: list[Signature] = list(given)
-        if wrong := [one for one in self.tasks if not isinstance(one, Signature)]:
+        signatures: Any = calls[0] if len(calls) == 1 and not isinstance(calls[0], Signature) else calls
+        self.tasks: list[Signature] = list(signatures)
+        if wrong := [call for call in self.tasks if not isinstance(call, Signature)]:
             raise Refused(f"group: {wrong[0]!r} is not a signature; create one with task.s(...)")
 
     def apply_async(
         self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> GroupResult:
         """Submit all calls, with additional arguments and options for each, and return a `GroupResult`."""
-        calls = [one.clone(args, kwargs, **options) for one in self.tasks]
-        apps = {one.type.app for one in calls}
-        if len(apps) != 1 or any(one.type.is_eager or not is_batchable(one.type) for one in calls):
-            return GroupResult(one.apply_async() for one in calls)
-        return GroupResult(submit_all(apps.pop(), [one.new_task() for one in calls]))
+        calls = [call.clone(args, kwargs, **options) for call in self.tasks]
+        apps = {call.type.app for call in calls}
+        if len(apps) != 1 or any(call.type.is_eager or not is_batchable(call.type) for call in calls):
+            return GroupResult(call.apply_async() for call in calls)
+        return GroupResult(submit_all(apps.pop(), [call.new_task() for call in calls]))
 
     def delay(self, *args: Any, **kwargs: Any) -> GroupResult:
         """Submit all calls with additional arguments. Short for `apply_async(args, kwargs)`."""
@@ -229,7 +229,7 @@ class Workflow:
 
 def chain(*calls: object, **options: object) -> Workflow:
     """Return a chain that raises `Refused` when started. Instead, submit the next task at the end of the previous one."""
-    return Workflow(f"chains are not supported; {NEXT}")
+    return Workflow(f"chains are not supported; {CHAIN_ADVICE}")
 
 
 def chord(*calls: object, **options: object) -> Workflow:

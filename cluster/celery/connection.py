@@ -55,8 +55,8 @@ def addresses_of(broker: object) -> str:
     urls = broker if isinstance(broker, list | tuple) else str(broker).replace(";", ",").split(",")
     addresses = []
     for url in urls:
-        scheme, mark, rest = str(url).strip().rpartition("://")
-        if mark and scheme != SCHEME:  # the message omits the rest, which may contain a password
+        scheme, separator, rest = str(url).strip().rpartition("://")
+        if separator and scheme != SCHEME:  # the message omits the rest, which may contain a password
             raise SettingsError(
                 f"the broker {scheme}://... is not supported; give the API addresses of Quorate nodes, such as "
                 f"{SCHEME}://10.0.0.1:7101, or omit the broker and set QUORATE_API"

@@ -57,21 +57,21 @@ class Inspect:
 
     def ping(self) -> Replies:
         """Return `{"ok": "pong"}` for each node."""
-        return self._of_nodes(lambda node: {"ok": "pong"})
+        return self._per_node(lambda node: {"ok": "pong"})
 
     def registered(self, *unused: str) -> Replies:
         """Return the names of each node's handlers."""
-        return self._of_nodes(lambda node: sorted(name for name in node.handlers if not name.startswith("celery.")))
+        return self._per_node(lambda node: sorted(name for name in node.handlers if not name.startswith("celery.")))
 
     registered_tasks = registered
 
     def stats(self) -> Replies:
         """Return each node's process ID, uptime and worker processes, and how many runs of each task it has started."""
         totals = {
-            runs.node: {one.handler: one.started for one in runs.handlers if one.started}
+            runs.node: {handler.handler: handler.started for handler in runs.handlers if handler.started}
             for runs in self._app.connection.client.runs()
         }
-        return self._of_nodes(
+        return self._per_node(
             lambda node: {
                 "pid": node.pid,
                 "uptime": node.counters.get("uptime_s", 0),
@@ -83,19 +83,19 @@ class Inspect:
     def active_queues(self) -> Replies:
         """Return the default queue for each node, because tasks are not routed by queue."""
         queue = self._app.conf.task_default_queue
-        return self._of_nodes(lambda node: [{"name": queue, "routing_key": queue}])
+        return self._per_node(lambda node: [{"name": queue, "routing_key": queue}])
 
     def active(self, safe: object = None) -> Replies:
         """Return the tasks that are running on each node."""
-        return self._of_tasks(("running",), lambda task, request: request)
+        return self._tasks_per_node(("running",), lambda task, request: request)
 
     def reserved(self, safe: object = None) -> Replies:
         """Return the queued tasks. They belong to no node yet, so they are all listed under the first one."""
-        return self._of_tasks(("waiting",), lambda task, request: request)
+        return self._tasks_per_node(("waiting",), lambda task, request: request)
 
     def scheduled(self, safe: object = None) -> Replies:
         """Return the delayed tasks and pending retries, all listed under the first node."""
-        return self._of_tasks(
+        return self._tasks_per_node(
             ("delayed", "retrying"),
             lambda task, request: {
                 "eta": datetime.fromtimestamp(task.due_ms / 1000, UTC).isoformat(),
@@ -107,10 +107,10 @@ class Inspect:
     def __getattr__(self, name: str) -> NoReturn:
         raise AttributeError(f"inspect().{name} is not supported; use the `quorate` command or app.client")
 
-    def _of_nodes(self, reply: Callable[[NodeView], Any]) -> Replies:
-        return self._chosen({_worker(node.name): reply(node) for node in self._app.connection.client.nodes()})
+    def _per_node(self, reply: Callable[[NodeView], Any]) -> Replies:
+        return self._filtered({_worker(node.name): reply(node) for node in self._app.connection.client.nodes()})
 
-    def _of_tasks(self, states: Sequence[str], entry: Callable[[UnfinishedView, dict[str, Any]], Any]) -> Replies:
+    def _tasks_per_node(self, states: Sequence[str], entry: Callable[[UnfinishedView, dict[str, Any]], Any]) -> Replies:
         replies: dict[str, list[Any]] = {_worker(node.name): [] for node in self._app.connection.client.nodes()}
         if not replies:
             return None
@@ -119,7 +119,7 @@ class Inspect:
             for task in islice(self._tasks(state), LISTED_MAX):
                 worker = _worker(task.node) if task.node else first
                 replies.setdefault(worker, []).append(entry(task, self._request(task, worker)))
-        return self._chosen(replies)
+        return self._filtered(replies)
 
     def _tasks(self, state: str) -> Iterator[UnfinishedView]:
         for page in self._app.connection.client.unfinished(state, with_arguments=True):
@@ -144,7 +144,7 @@ class Inspect:
             "worker_pid": None,
         }
 
-    def _chosen(self, replies: dict[str, Any]) -> Replies:
+    def _filtered(self, replies: dict[str, Any]) -> Replies:
         names = [name for name in replies if not self._destination or name in self._destination]
         return {name: replies[name] for name in names if fnmatchcase(name, self._pattern)} or None
 

@@ -18,7 +18,7 @@ class Shared(Protocol):
 applications: list[Any] = []  # in the order of their creation
 _app: Any = None
 _shared: list[Shared] = []
-_unnamed = Connection()
+_default_connection = Connection()
 
 
 def find_app() -> Any:
@@ -44,5 +44,5 @@ def share(task: Shared) -> None:
 
 def current_connection() -> Connection:
     """Return the connection of the current application, or one to $QUORATE_API if there is no application."""
-    found: Connection = _unnamed if _app is None else _app.connection
+    found: Connection = _default_connection if _app is None else _app.connection
     return found

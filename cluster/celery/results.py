@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 FOREVER_S = 10 * 365 * 86_400.0
 QUEUED = (TaskState.WAITING.value, TaskState.DELAYED.value, TaskState.RETRYING.value)
-NOW_S = 5.0  # timeout for reading the result of a finished task
+READ_TIMEOUT_S = 5.0  # timeout for reading the result of a finished task
 
 
 class AsyncResult:
@@ -94,7 +94,7 @@ class AsyncResult:
             return self._finished().state
         if status.state is TaskState.DEAD and is_expired_retry(status.error, status.error_classes):
             return states.REVOKED
-        return _reported(status)[0] or states.OF_TASKS[status.state]
+        return _custom_state(status)[0] or states.BY_TASK_STATE[status.state]
 
     status = state
 
@@ -104,9 +104,9 @@ class AsyncResult:
         status = self._status()
         if status is None:
             return None
-        if states.OF_TASKS[status.state] in states.READY_STATES:
+        if states.BY_TASK_STATE[status.state] in states.READY_STATES:
             return self._finished().value
-        return _reported(status)[1]
+        return _custom_state(status)[1]
 
     info = result
 
@@ -149,10 +149,10 @@ class AsyncResult:
 
     def __eq__(self, other: object) -> bool:
         other_id = other.id if isinstance(other, AsyncResult) else other
-        return isinstance(other_id, str) and _normal(self.id) == _normal(other_id)
+        return isinstance(other_id, str) and _normalized_id(self.id) == _normalized_id(other_id)
 
     def __hash__(self) -> int:
-        return hash(_normal(self.id))
+        return hash(_normalized_id(self.id))
 
     def __str__(self) -> str:
         return self.id
@@ -165,7 +165,7 @@ class AsyncResult:
 
     def _finished(self) -> StoredResult:
         with suppress(ResultGone):
-            return self._wait(NOW_S)
+            return self._wait(READ_TIMEOUT_S)
         return StoredResult(states.SUCCESS, None)
 
     def _wait(self, timeout_s: float) -> StoredResult:
@@ -227,13 +227,13 @@ class EagerResult(AsyncResult):
         """Do nothing, because the task has already run."""
 
 
-def _normal(task_id: str) -> str:
+def _normalized_id(task_id: str) -> str:
     """Return the same text for both forms of an ID."""
     key = known_key(task_id)
     return task_id if key is None else uuid_of(key)
 
 
-def _reported(status: TaskStatus) -> tuple[str | None, Any]:
+def _custom_state(status: TaskStatus) -> tuple[str | None, Any]:
     """Return the state and metadata of a running task's last `update_state` call."""
     if status.state is not TaskState.RUNNING or status.progress is None:
         return None, None
@@ -247,4 +247,4 @@ def _reported(status: TaskStatus) -> tuple[str | None, Any]:
 def wait_for_all(results: list[AsyncResult], timeout: float | None, propagate: bool) -> list[Any]:
     """Return the values of all `results` in order. Raises the same errors as `AsyncResult.get`."""
     end_s = None if timeout is None else time.monotonic() + timeout
-    return [one.get(None if end_s is None else max(0.0, end_s - time.monotonic()), propagate) for one in results]
+    return [result.get(None if end_s is None else max(0.0, end_s - time.monotonic()), propagate) for result in results]

@@ -37,7 +37,7 @@ DEFAULTS: dict[str, Any] = {
     "timezone": None,
     "worker_max_tasks_per_child": None,
 }
-OF_HANDLERS = frozenset(  # settings that affect how tasks are declared
+HANDLER_SETTINGS = frozenset(  # settings that affect how tasks are declared
     {
         "task_acks_late",
         "task_default_rate_limit",
@@ -84,7 +84,7 @@ OLD_NAMES = {
     "TIME_ZONE": DJANGO_ZONE,
 }
 ROUTING = "every node runs the tasks of the modules that its --handlers option names"
-DIFFERENT = {  # the alternative to each ignored setting
+IGNORED = {  # the alternative to each ignored setting
     "result_backend": "the cluster stores results, for as long as `quorate node --result-ttl-s` specifies",
     "result_expires": "set the lifetime of results with `quorate node --result-ttl-s`",
     "task_annotations": "set the options on the tasks themselves",
@@ -99,13 +99,13 @@ class Settings:
     """An application's settings, readable and writable as attributes or as items.
 
     A value that was set directly wins over the source of `config_from_object`, which wins over the default. `changed`
-    is called with the names that may have a new value, and `told` with each warning.
+    is called with the names that may have a new value, and `warn` with each warning.
     """
 
-    def __init__(self, changed: Callable[[set[str]], None], told: Callable[[str], None]) -> None:
+    def __init__(self, changed: Callable[[set[str]], None], warn: Callable[[str], None]) -> None:
         loading = ContextVar("quorate_celery_settings", default=False)
         vars(self).update(_values={}, _loaded={}, _defaults=deepcopy(DEFAULTS), _source=None, _prefix="")
-        vars(self).update(_changed=changed, _told=told, _loading=loading)
+        vars(self).update(_changed=changed, _warn=warn, _loading=loading)
 
     def set_namespace(self, namespace: str | None) -> None:
         """Accept names with this prefix, such as CELERY_BROKER_URL for "CELERY". None keeps the current namespace."""
@@ -130,19 +130,19 @@ class Settings:
         try:
             before, found = self._loaded, self._selected(source())
             vars(self)["_loaded"] = found
-            self._announce(before.keys() | found.keys())
+            self._notify(before.keys() | found.keys())
             if self._source is source:
                 vars(self)["_source"] = None
         finally:
             self._loading.reset(token)
 
-    def _selected(self, given: Mapping[str, Any]) -> dict[str, Any]:
+    def _selected(self, source: Mapping[str, Any]) -> dict[str, Any]:
         """Return a source's settings. As in Celery, prefixed names win over current names, and those over old ones."""
-        names = [name for name in given if not name.startswith("_")]
+        names = [name for name in source if not name.startswith("_")]
         old = [name for name in names if name in OLD_NAMES]
         current = [name for name in names if name not in OLD_NAMES and (name.islower() or not self._prefix)]
-        found = {self._name(name): given[name] for name in (*old, *current)}
-        return found | {short: given[name] for name in names if (short := self._without_prefix(name))}
+        found = {self._name(name): source[name] for name in (*old, *current)}
+        return found | {short: source[name] for name in names if (short := self._without_prefix(name))}
 
     def _without_prefix(self, name: str) -> str:
         has_prefix = self._prefix and name.upper().startswith(self._prefix)
@@ -162,14 +162,14 @@ class Settings:
 
     def update(self, *given: Mapping[str, Any], **more: Any) -> None:
         """Set settings from mappings and keyword arguments."""
-        fresh = {self._name(name): value for one in (*given, more) for name, value in one.items()}
-        self._values.update(fresh)
-        self._announce(set(fresh))
+        values = {self._name(name): value for one in (*given, more) for name, value in one.items()}
+        self._values.update(values)
+        self._notify(set(values))
 
-    def _announce(self, names: set[str]) -> None:
-        for name in sorted(names & DIFFERENT.keys()):
+    def _notify(self, names: set[str]) -> None:
+        for name in sorted(names & IGNORED.keys()):
             if (value := self.known(name)) and not str(value).startswith("quorate://"):
-                self._told(f"the setting {name} is ignored: {DIFFERENT[name]}")
+                self._warn(f"the setting {name} is ignored: {IGNORED[name]}")
         self._changed(names)
 
     def get(self, name: str, default: Any = None) -> Any:

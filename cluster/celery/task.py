@@ -14,15 +14,15 @@ from typing import Any
 from quorate.cluster.celery import results, states
 from quorate.cluster.celery.canvas import Signature, batchable
 from quorate.cluster.celery.connection import Connection
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from quorate.cluster.celery.loading.django_site import on_commit
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
 from quorate.cluster.celery.publishing.submit_options import unused_options
 from quorate.cluster.celery.publishing.submits import Application, new_task, submit, uses_json
 from quorate.cluster.celery.running import task_run
-from quorate.cluster.celery.running.request import AskedRetry, Request, parent_request, request_of, running
-from quorate.cluster.celery.running.retry_rules import Asked, is_over, retry_arguments, wait_s
+from quorate.cluster.celery.running.request import Request, RetryCall, parent_request, request_of, running
+from quorate.cluster.celery.running.retry_rules import RetryDelay, is_exhausted, retry_arguments, wait_s
 from quorate.cluster.client.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
@@ -69,8 +69,8 @@ class Task:
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the task as a plain function in this process, and return its value."""
         request = self.request
-        if request.id is not None and not request.has_begun:  # reached from the `__call__` of a subclass
-            request.has_begun = True
+        if request.id is not None and not request.has_entered_run:  # reached from the `__call__` of a subclass
+            request.has_entered_run = True
             return self.run(*args, **kwargs)
         with running(Request(task=self.name, owner=self, args=args, kwargs=kwargs)):
             return self.run(*args, **kwargs)
@@ -80,7 +80,7 @@ class Task:
         """The callable that a worker runs: the task itself if its class overrides `__call__`, otherwise `run`."""
         if type(self).__call__ is not Task.__call__:
             return self
-        self.request.has_begun = True
+        self.request.has_entered_run = True
         return self.run
 
     @property
@@ -101,7 +101,7 @@ class Task:
     def ignores_result(self, override: bool | None = None) -> bool:
         """Return whether the result is discarded. The `override` of a call wins over the task's option and the setting."""
         choices = (override, self.ignore_result, self.app.conf.task_ignore_result)
-        return bool(next((one for one in choices if one is not None), False))
+        return bool(next((choice for choice in choices if choice is not None), False))
 
     def delay(self, *args: Any, **kwargs: Any) -> results.AsyncResult:
         """Submit the task with these arguments. Short for `apply_async(args, kwargs)`."""
@@ -153,9 +153,9 @@ class Task:
     def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
         """Return the Quorate task for this call without submitting it. Raises the same errors as `apply_async`."""
         self._check_arguments(args, kwargs)
-        own = {"priority": self.priority, "expires": self.expires, "serializer": self.serializer}
-        chosen = {name: value for name, value in own.items() if value is not None} | dict(options)
-        return new_task(self.app, self.name, args, kwargs, chosen)
+        defaults = {"priority": self.priority, "expires": self.expires, "serializer": self.serializer}
+        merged = {name: value for name, value in defaults.items() if value is not None} | dict(options)
+        return new_task(self.app, self.name, args, kwargs, merged)
 
     def _check_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         if self.typing:
@@ -183,20 +183,20 @@ class Task:
         If `throw` is true, the task's exception is raised instead of stored. It defaults to the setting
         `task_eager_propagates`.
         """
-        does_throw = self.app.conf.task_eager_propagates if throw is None else throw
+        should_raise = self.app.conf.task_eager_propagates if throw is None else throw
         id, parent = task_id or str(uuid.uuid4()), parent_request()
-        family: dict[str, Any] = {"root_id": parent.root_id if parent else id, "parent_id": parent and parent.id}
+        lineage: dict[str, Any] = {"root_id": parent.root_id if parent else id, "parent_id": parent and parent.id}
         call = HandlerCall(registered()[self.name], self.name)
         run = task_run.run_awaited if call.is_async else task_run.run
         while True:
-            request = Request(task=self.name, owner=self, id=id, retries=retries, is_eager=True, **family)
+            request = Request(task=self.name, owner=self, id=id, retries=retries, is_eager=True, **lineage)
             request.args, request.kwargs, request.headers = args or (), dict(kwargs or {}), headers or {}
             try:
                 value = call_here(call, partial(run, self, request), call.timeout_s, (), {})
             except (Ignore, Reject) as end:
                 return results.EagerResult(id, end, states.IGNORED if isinstance(end, Ignore) else states.REJECTED)
             except (Exception, TimeLimitExceeded) as error:
-                if does_throw:
+                if should_raise:
                     raise
                 if not isinstance(error, Retry):
                     return results.EagerResult(id, error, states.FAILURE, task_run.ExceptionInfo.of(error).traceback)
@@ -242,30 +242,30 @@ class Task:
             raise Refused(
                 f"task {self.name} is at-most-once and cannot be retried; declare it with bind=True or acks_late=True"
             )
-        if is_over(request.retries, self.max_retries if max_retries is None else max_retries):
-            raise (exc or self._too_many(request)) from (None if current is exc else current)
+        if is_exhausted(request.retries, self.max_retries if max_retries is None else max_retries):
+            raise (exc or self._max_retries_error(request)) from (None if current is exc else current)
         self._warn_of_retry_options(unused)
-        again = Retry(exc=exc, when=wait_s(Asked(countdown, eta), self.default_retry_delay, datetime.now(UTC)))
-        again.call = StoredCall(*retry_arguments(self._signature(), (request.args, request.kwargs), args, kwargs))
+        retry = Retry(exc=exc, when=wait_s(RetryDelay(countdown, eta), self.default_retry_delay, datetime.now(UTC)))
+        retry.call = StoredCall(*retry_arguments(self._signature(), (request.args, request.kwargs), args, kwargs))
         if request.context is not None:
             is_new = args is not None or kwargs is not None
-            self._check_arguments(again.call.args, again.call.kwargs)
-            counted = again.call._replace(retries=request.retries + 1 - request.context.attempt)
+            self._check_arguments(retry.call.args, retry.call.kwargs)
+            counted = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
             stored = dump_call(counted, is_json=is_new and uses_json(self.app, self.serializer))
-            again.next_arguments = call_task(self.name, *stored).arguments
-            request.asked_retries.append(AskedRetry(again, is_additional=is_new and not throw))
+            retry.next_arguments = call_task(self.name, *stored).arguments
+            request.retry_calls.append(RetryCall(retry, is_additional=is_new and not throw))
         if throw:
-            raise again
-        return again
+            raise retry
+        return retry
 
     def _warn_of_retry_options(self, options: Mapping[str, object]) -> None:
-        for sentence in unused_options(self.name, options):
-            tell(sentence)
+        for warning in unused_options(self.name, options):
+            warn_once(warning)
         for option in ("expires", "headers", "ignore_result", "priority"):
             if options.get(option) is not None:
-                tell(f"{option}= is ignored in retry(); a retry keeps the value of the original call")
+                warn_once(f"{option}= is ignored in retry(); a retry keeps the value of the original call")
 
-    def _too_many(self, request: Request) -> Exception:
+    def _max_retries_error(self, request: Request) -> Exception:
         return self.MaxRetriesExceededError(
             f"Can't retry {self.name}[{request.id}] args:{request.args} kwargs:{request.kwargs}"
         )
@@ -283,12 +283,12 @@ class Task:
         request = self.request
         if request.context is not None and task_id not in (None, request.id):
             raise Refused(f"task {self.name} can only update its own state, not the state of task {task_id}")
-        request.told = state, meta
+        request.last_state_update = state, meta
         if request.context is None:
             return
         note = json.dumps([state, meta], default=str, separators=(",", ":"))
         if len(note) > NOTE_CHARS_MAX:
-            tell(
+            warn_once(
                 f"update_state: meta is not reported while the task runs if it exceeds {NOTE_CHARS_MAX} characters; "
                 "keep larger data in your own store"
             )
@@ -334,5 +334,5 @@ class Task:
         return f"<@task: {self.name}>"
 
 
-def _number(given: object) -> float | None:
-    return given if type(given) in (int, float) else None  # type: ignore[return-value]
+def _number(value: object) -> float | None:
+    return value if type(value) in (int, float) else None  # type: ignore[return-value]

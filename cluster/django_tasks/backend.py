@@ -95,20 +95,20 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
         self.validate_task(task)
         now_ms, secret = time.time_ns() // 1_000_000, results.secrets()[0]
         result = results.new_result(task, "", now_ms, args, kwargs)
-        new = _new_task(task, result.args, result.kwargs, now_ms)
+        new_task = _new_task(task, result.args, result.kwargs, now_ms)
         mode, database, client = self._options["ENQUEUE"], self._options["DATABASE"], self.client
         if mode == OUTBOX:
             with transaction.atomic(using=database):
-                key = _outbox(client).submit_call(connections[database], new) or 0
+                key = _outbox(client).submit_call(connections[database], new_task) or 0
         elif mode == ON_COMMIT:
             [key] = client.reserve(1)
         else:
-            key = client.submit_call(new).key
+            key = client.submit_call(new_task).key
         results.update(result, id=ResultId(task.module_path, key, now_ms).signed(secret))
 
         def committed() -> None:
             if mode == ON_COMMIT:
-                client.submit_call(replace(new, key=key))
+                client.submit_call(replace(new_task, key=key))
             api.signals.task_enqueued.send(type(self), task_result=result)
 
         if mode == IMMEDIATELY:
@@ -131,20 +131,20 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
             QuorateError: The cluster could not be queried.
         """
         result_id = str(result_id)
-        if (named := verified(result_id, list(declared), results.secrets())) is None:
+        if (parsed_id := verified(result_id, list(declared), results.secrets())) is None:
             load_tasks()  # this process may not have imported the task yet
-            named = verified(result_id, list(declared), results.secrets())
-        if named is None:
+            parsed_id = verified(result_id, list(declared), results.secrets())
+        if parsed_id is None:
             raise api.TaskResultDoesNotExist(f"{result_id[:64]!r} is not the ID of a task of this project")
-        if not named.key:
+        if not parsed_id.key:
             raise api.TaskResultDoesNotExist(
                 "the task was written to the outbox while the cluster was unavailable, so its ID contains no key"
             )
-        task = declared[named.name]
+        task = declared[parsed_id.name]
         if task.backend != self.alias:  # `refresh` asks the task's backend
             is_queue_valid = not self.queues or task.queue_name in self.queues
             task = task.using(backend=self.alias, queue_name=None if is_queue_valid else min(self.queues))
-        return results.fetch(self.client, task, result_id, named)
+        return results.fetch(self.client, task, result_id, parsed_id)
 
     def check(self, **kwargs: Any) -> list[Any]:
         """Return the errors for `manage.py check`.
@@ -162,7 +162,7 @@ def _new_task(task: Any, args: Sequence[Any], kwargs: dict[str, Any], now_ms: in
     at = task.run_after
     if at is not None and timezone.is_naive(at):  # allowed without USE_TZ
         at = timezone.make_aware(at, timezone.get_default_timezone())
-    new = call_task(
+    new_task = call_task(
         task.module_path,
         tuple(args),
         kwargs,
@@ -174,10 +174,10 @@ def _new_task(task: Any, args: Sequence[Any], kwargs: dict[str, Any], now_ms: in
         backend=task.backend,
         queue_name=task.queue_name,
         priority=int(task.priority),
-        run_after_ms=new.at_ms,
+        run_after_ms=new_task.at_ms,
         enqueued_ms=now_ms,
     )
-    return replace(new, metadata=call.encode())
+    return replace(new_task, metadata=call.encode())
 
 
 # Django creates a backend for each thread and async context, so these are kept outside of it. They are imported on

@@ -81,9 +81,9 @@ def declare(task: Any, defaults: Mapping[str, Any]) -> None:
     async def async_entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
         return await TaskRun(task, context, args, kwargs).run_async()
 
-    chosen: Callable[..., Any] = async_entry if inspect.iscoroutinefunction(task.func) else entry
-    chosen.__module__, chosen.__qualname__ = "quorate.django_tasks", name
-    handler(name=name, **{"retry": RETRY, **defaults, **getattr(task.func, _ATTRIBUTE, {})})(chosen)
+    function: Callable[..., Any] = async_entry if inspect.iscoroutinefunction(task.func) else entry
+    function.__module__, function.__qualname__ = "quorate.django_tasks", name
+    handler(name=name, **{"retry": RETRY, **defaults, **getattr(task.func, _ATTRIBUTE, {})})(function)
     declared[name] = task
 
 

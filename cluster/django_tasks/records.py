@@ -30,10 +30,10 @@ class Call:
     @staticmethod
     def decode(data: bytes) -> Call | None:
         try:
-            given = decode_value(data) if data else None
+            value = decode_value(data) if data else None
         except PayloadError:
             return None
-        return from_dict(Call, given) if isinstance(given, dict) else None
+        return from_dict(Call, value) if isinstance(value, dict) else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,15 +58,15 @@ def as_dict(record: Call | Run) -> dict[str, Any]:
     return {one.name: getattr(record, one.name) for one in fields(record)}
 
 
-def from_dict(kind: type[Record], given: object) -> Record:
-    """Return the record with the valid fields of `given`, which may be any stored value."""
-    stored = given if isinstance(given, dict) else {}
+def from_dict(record_type: type[Record], value: object) -> Record:
+    """Return the record with the valid fields of `value`, which may be any stored value."""
+    stored = value if isinstance(value, dict) else {}
     valid = {
         name: stored[name]
-        for name, default in as_dict(kind()).items()
+        for name, default in as_dict(record_type()).items()
         if name in stored and _is_valid(name, stored[name], default)
     }
-    return kind(**valid)
+    return record_type(**valid)
 
 
 def _is_valid(name: str, value: Any, default: Any) -> bool:

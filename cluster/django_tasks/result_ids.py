@@ -34,4 +34,7 @@ def verified(text: str, names: Iterable[str], secrets: Iterable[bytes]) -> Resul
     if (parts := _ID.fullmatch(text)) is None:
         return None
     candidates = [ResultId(name, int(parts[1]), int(parts[2], 16)) for name in names]
-    return next((one for key in secrets for one in candidates if hmac.compare_digest(one.signed(key), text)), None)
+    return next(
+        (candidate for key in secrets for candidate in candidates if hmac.compare_digest(candidate.signed(key), text)),
+        None,
+    )

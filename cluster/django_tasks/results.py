@@ -78,13 +78,13 @@ def note_end(result: Any, run: Run) -> None:
     update(result, status=status, errors=errors, finished_at=moment(run.finished_ms), _return_value=run.return_value)
 
 
-def fetch(client: Client, task: Any, result_id: str, named: ResultId) -> Any:
+def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any:
     """Return the current `TaskResult`. Raises `TaskResultDoesNotExist`, or the client's errors."""
-    result = new_result(task, result_id, named.enqueued_ms, [], {})
-    status = client.status(named.key)
+    result = new_result(task, result_id, parsed_id.enqueued_ms, [], {})
+    status = client.status(parsed_id.key)
     match status.state:
         case TaskState.UNKNOWN if status.error:
-            raise api.TaskResultDoesNotExist(f"task {named.key}: {status.error}")
+            raise api.TaskResultDoesNotExist(f"task {parsed_id.key}: {status.error}")
         case TaskState.UNKNOWN:
             pass  # the signature proves that the key was issued, so this node's replica is only lagging
         case TaskState.DELAYED | TaskState.WAITING | TaskState.RETRYING:
@@ -96,7 +96,7 @@ def fetch(client: Client, task: Any, result_id: str, named: ResultId) -> Any:
         case TaskState.EXPIRED:
             note_end(result, Run(error_class="quorate.TaskDead", traceback="the task expired before it could start"))
         case TaskState.DONE | TaskState.DEAD:
-            run = _returned(client, named.key) if status.state is TaskState.DONE else _dead(client, status)
+            run = _returned(client, parsed_id.key) if status.state is TaskState.DONE else _dead(client, status)
             note_start(result, run.attempts, run.worker, run.started_ms)
             note_end(result, run)
             update(result, args=run.args, kwargs=run.kwargs)
@@ -114,13 +114,13 @@ def _returned(client: Client, key: int) -> Run:
 def _dead(client: Client, status: TaskStatus) -> Run:
     """Return the last run of a task in the dead-letter queue, or only its error if the entry has expired."""
     name = status.error_classes[0] if status.error_classes else "quorate.TaskDead"
-    known: dict[str, Any] = {}
+    details: dict[str, Any] = {}
     for page in client.dead(DeadFilter(keys=(status.key,)), with_arguments=True):
         for dead in page.tasks:
-            known["finished_ms"] = dead.died_ms
+            details["finished_ms"] = dead.died_ms
             if dead.attempts:
-                known["attempts"], known["worker"] = dead.attempts[-1].attempt, dead.attempts[-1].node
+                details["attempts"], details["worker"] = dead.attempts[-1].attempt, dead.attempts[-1].node
             with suppress(PayloadError):  # the task may have failed because of its arguments
-                known["args"], known["kwargs"] = decode_arguments(dead.arguments or b"")
+                details["args"], details["kwargs"] = decode_arguments(dead.arguments or b"")
     error_class = f"quorate.{name}" if name.startswith(_OWN_ERRORS) else name
-    return Run(error_class=error_class, traceback=status.error or "", **known)
+    return Run(error_class=error_class, traceback=status.error or "", **details)

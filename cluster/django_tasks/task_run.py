@@ -43,8 +43,8 @@ class TaskRun:
     def __init__(self, task: Any, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         call = Call.decode(context.metadata)
         task = task if call is None else _as_enqueued(task, call)
-        named = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
-        self._result = result = new_result(task, named.signed(secrets()[0]), named.enqueued_ms, args, kwargs)
+        result_id = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
+        self._result = result = new_result(task, result_id.signed(secrets()[0]), result_id.enqueued_ms, args, kwargs)
         self._function, self._kwargs, self._has_returned = task.func, kwargs, False
         self._args = [TaskContext(task_result=result, quorate=context), *args] if task.takes_context else args
         self._signal = {"sender": type(task.get_backend()), "task_result": result}

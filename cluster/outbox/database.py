@@ -22,8 +22,8 @@ from quorate.executor.checks.sql_text import commits_itself, is_sqlite
 Values = Mapping[str, Any]
 T = TypeVar("T")
 CONNECT_S = 5
-SILENT_MS = 30_000  # detects a network failure, even during a statement
-_BOUND = re.compile(r":(\w+)")
+TCP_TIMEOUT_MS = 30_000  # detects a network failure, even during a statement
+_PLACEHOLDER = re.compile(r":(\w+)")
 _ASYNCHRONOUS = (
     "{} is asynchronous: with SQLAlchemy, use `await {}.run_sync(outbox.submit, ...)`; "
     "with other drivers, use a blocking connection"
@@ -67,22 +67,24 @@ def database_of(connection: Any) -> Database:
 
 def connector(url: str) -> Callable[[], Any]:
     """Return a function that connects to a SQLite or PostgreSQL URL, for CLI commands. Raises `SettingsError`."""
-    scheme, colon, place = url.partition("://")
+    scheme, colon, rest = url.partition("://")
     match scheme.partition("+")[0]:  # SQLAlchemy's URLs name the driver too
-        case "sqlite" if place.startswith("/"):
+        case "sqlite" if rest.startswith("/"):
             import sqlite3
 
-            path = quote(place[1:].partition("?")[0])
+            path = quote(rest[1:].partition("?")[0])
             return lambda: sqlite3.connect(f"file:{path}?mode=rw", uri=True, timeout=CONNECT_S)
         case "postgresql" | "postgres":
             try:
                 import psycopg
             except ImportError:
                 raise SettingsError("the PostgreSQL driver is missing: pip install 'psycopg[binary]'") from None
-            converted = libpq_url(place, {one.keyword.decode() for one in psycopg.pq.Conninfo.get_defaults()})
+            converted = libpq_url(
+                rest, {get_default.keyword.decode() for get_default in psycopg.pq.Conninfo.get_defaults()}
+            )
             # No prepared statements: a pooler such as PgBouncer may use another connection for the next transaction.
             return lambda: psycopg.connect(
-                converted, connect_timeout=CONNECT_S, tcp_user_timeout=SILENT_MS, prepare_threshold=None
+                converted, connect_timeout=CONNECT_S, tcp_user_timeout=TCP_TIMEOUT_MS, prepare_threshold=None
             )
         case _:
             shown = f"{scheme[:20]}://.." if colon else repr(url[:20])  # the rest may hold a password
@@ -91,7 +93,7 @@ def connector(url: str) -> Callable[[], Any]:
             )
 
 
-def what_failed(error: Exception, table: str) -> str:
+def describe_error(error: Exception, table: str) -> str:
     """Describe a database error in one line, with a hint if the table is missing."""
     text = str(error).strip().partition("\n")[0]
     is_missing = table in text and ("no such table" in text or "does not exist" in text)
@@ -150,21 +152,21 @@ class _Django(_Cursors):
 
 
 class _SqlAlchemy:
-    def __init__(self, given: Any) -> None:
-        self._given = given
+    def __init__(self, session_or_connection: Any) -> None:
+        self._wrapped = session_or_connection
         self.is_sqlite = self._connection().dialect.name == "sqlite"
-        self.commit = given.commit
-        self.rollback = given.rollback
-        self.close = given.close
+        self.commit = session_or_connection.commit
+        self.rollback = session_or_connection.rollback
+        self.close = session_or_connection.close
 
     def _connection(self) -> Any:
         """Return the Connection, which for a Session is that of its current transaction."""
-        if not hasattr(self._given, "get_bind"):
-            return self._given
+        if not hasattr(self._wrapped, "get_bind"):
+            return self._wrapped
         try:
-            return self._given.connection()
+            return self._wrapped.connection()
         except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
-            return self._given.connection(bind_arguments={"bind": _only_bind(self._given)})
+            return self._wrapped.connection(bind_arguments={"bind": _only_bind(self._wrapped)})
 
     def execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]:
         result = self._connection().execute(sys.modules["sqlalchemy"].text(statement), values)
@@ -197,7 +199,7 @@ def _only_bind(session: Any) -> Any:
 
 def _percent(statement: str) -> str:
     """Convert `:name` placeholders to `%(name)s`."""
-    return _BOUND.sub(r"%(\1)s", statement)
+    return _PLACEHOLDER.sub(r"%(\1)s", statement)
 
 
 def _plain(row: Any) -> tuple[Any, ...]:

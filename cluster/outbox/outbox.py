@@ -87,7 +87,7 @@ class Outbox:
         unique_for_s: float = UNIQUE_FOR_S,
         guarantee: str = "",
         delay_s: float = 0.0,
-        at: datetime | None = None,
+        index: datetime | None = None,
         when_due: str = "run",
         expires_s: float = 0.0,
         **kwargs: Any,
@@ -211,9 +211,9 @@ class Outbox:
             connection: The database connection, as for `submit`.
             ids: The `id` of each row, from `refused`.
         """
-        again = [{"id": one, "try_ms": 0, "refusals": 0, "error": None} for one in ids]
-        if again:
-            database_of(connection).execute(self._table.keep, again)
+        updates = [{"id": row_id, "try_ms": 0, "refusals": 0, "error": None} for row_id in ids]
+        if updates:
+            database_of(connection).execute(self._table.postpone, updates)
 
     def discard(self, connection: Any, ids: Iterable[str]) -> None:
         """Delete tasks from the outbox. The caller must commit. A task that a relay is submitting may still run.
@@ -222,9 +222,9 @@ class Outbox:
             connection: The database connection, as for `submit`.
             ids: The `id` of each row, from `refused`.
         """
-        gone = [{"id": one} for one in ids]
-        if gone:
-            database_of(connection).execute(self._table.delete, gone)
+        deletions = [{"id": row_id} for row_id in ids]
+        if deletions:
+            database_of(connection).execute(self._table.delete, deletions)
 
     def _write(self, connection: Any, tasks: Sequence[NewTask]) -> list[int] | None:
         with traced_submit(tasks, lambda: {"quorate.outbox": self._table.name}) as traced:
@@ -234,12 +234,15 @@ class Outbox:
         return keys
 
     def _insert(self, connection: Any, tasks: Sequence[NewTask]) -> list[int] | None:
-        now_ms, chance = time.time() * 1000, secrets.randbits(48)
+        now_ms, random_bits = time.time() * 1000, secrets.randbits(48)
         database = database_of(connection)
         is_ordered = any(task.order_key for task in tasks)
         newest = (database.execute(self._table.newest, {})[0][0] or "") if is_ordered else ""
         # Validate all tasks before anything is written.
-        rows = [row_values(task, now_ms=now_ms, place=at, chance=chance, after=newest) for at, task in enumerate(tasks)]
+        rows = [
+            row_values(task, now_ms=now_ms, index=index, random_bits=random_bits, after=newest)
+            for index, task in enumerate(tasks)
+        ]
         if not database.is_in_transaction():
             raise Refused(
                 "outbox.submit needs an open transaction, but this connection has none: begin one (in Django, "
@@ -247,11 +250,11 @@ class Outbox:
             )
         if not rows:
             return []
-        has_keys = database.wait_for(partial(self._draw, [row for row in rows if not row["task_key"]]))
+        has_keys = database.wait_for(partial(self._assign_keys, [row for row in rows if not row["task_key"]]))
         database.execute(self._table.insert, rows)
         return [row["task_key"] for row in rows] if has_keys else None
 
-    def _draw(self, rows: Sequence[dict[str, Any]]) -> bool:
+    def _assign_keys(self, rows: Sequence[dict[str, Any]]) -> bool:
         """Assign a key to each row, or return False if no node issues keys in time.
 
         The client reserves keys in blocks, so at most one submit in 64 waits for the cluster.

@@ -29,18 +29,18 @@ from quorate.cluster.values.timing import times_of
 TABLE = "quorate_outbox"
 FORMAT = 1  # the row format; increase it if an older relay would misread new rows
 ROUND_BYTES_MAX = 16_000_000  # the arguments that a relay holds in memory
-AGAIN_MS = 1000  # retry delay while the cluster is unavailable; other rows go first meanwhile
+RETRY_MS = 1000  # retry delay while the cluster is unavailable; other rows go first meanwhile
 # Applications are often deployed before their handlers, so a refused task may be accepted later. It is retried after 1,
 # 2, 4, ... seconds, for 17 minutes in total.
 REFUSALS_MAX = 11
-NEWER_MS = 60_000  # retry delay for rows from a newer version, which need a newer relay
+NEWER_FORMAT_RETRY_MS = 60_000  # retry delay for rows from a newer version, which need a newer relay
 
-LOCKED = " FOR UPDATE SKIP LOCKED"  # appended to `measure` and `take` if the database has row locks
+LOCKED = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `select_due` if the database has row locks
 
-ORDERED = '%"order_key":%'  # the pattern of `ordered`
+ORDER_KEY_PATTERN = '%"order_key":%'  # the pattern of `ordered`
 
 _TIMES = ("delay_s", "at_ms", "expires_s")
-_DEFAULTS = {one.name: one.default for one in TASK_OPTIONS if one.name not in _TIMES}
+_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIMES}
 _EXTRAS = {"at_ms", "unsure", "trace", "metadata"}  # the other fields of `NewTask` that are stored among the options
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
@@ -73,14 +73,14 @@ class OutboxTable:
         )
         columns = ", ".join(_COLUMNS)
         due = f"FROM {name} WHERE try_ms <= :now_ms ORDER BY try_ms, id LIMIT :count"
-        self.measure, self.take = f"SELECT LENGTH(arguments) {due}", f"SELECT {columns} {due}"
+        self.select_sizes, self.select_due = f"SELECT LENGTH(arguments) {due}", f"SELECT {columns} {due}"
         self.newest = f"SELECT MAX(id) FROM {name}"
         self.ordered = (
             f"SELECT id, options, try_ms FROM {name} WHERE id > :after AND id < :before AND options LIKE :pattern "
             "ORDER BY id LIMIT :count"
         )
-        self.give_key = f"UPDATE {name} SET task_key = :task_key WHERE id = :id AND task_key IS NULL"
-        self.keep = f"UPDATE {name} SET try_ms = :try_ms, refusals = :refusals, error = :error WHERE id = :id"
+        self.assign_key = f"UPDATE {name} SET task_key = :task_key WHERE id = :id AND task_key IS NULL"
+        self.postpone = f"UPDATE {name} SET try_ms = :try_ms, refusals = :refusals, error = :error WHERE id = :id"
         self.delete = f"DELETE FROM {name} WHERE id = :id"
         self.refused = f"SELECT {columns} FROM {name} WHERE refusals > 0 ORDER BY id LIMIT :count"
 
@@ -118,17 +118,17 @@ _COLUMNS = tuple(OutboxRow.__dataclass_fields__)
 
 
 def row_of(values: Sequence[Any]) -> OutboxRow:
-    """Convert a result row of `take` or `refused`. Some drivers return bytes as a memoryview."""
+    """Convert a result row of `select_due` or `refused`. Some drivers return bytes as a memoryview."""
     named = dict(zip(_COLUMNS, values, strict=True))
     return OutboxRow(**named | {"arguments": bytes(named["arguments"])})
 
 
-def fitting(lengths: Sequence[int]) -> int:
+def rows_that_fit(lengths: Sequence[int]) -> int:
     """Return how many leading rows fit in `ROUND_BYTES_MAX`, at least one."""
     return max(1, bisect_right(list(accumulate(lengths)), ROUND_BYTES_MAX))
 
 
-class Kept(NamedTuple):
+class RowUpdate(NamedTuple):
     """The new column values of a row whose task the cluster has not accepted."""
 
     try_ms: int | None
@@ -136,10 +136,10 @@ class Kept(NamedTuple):
     error: str
 
 
-def row_values(task: NewTask, *, now_ms: float, place: int, chance: int, after: str = "") -> dict[str, Any]:
+def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, after: str = "") -> dict[str, Any]:
     """Return the parameters of `OutboxTable.insert`.
 
-    `place` is the task's index within its call, and `chance` is 48 random bits per call. The row's ID sorts after the
+    `index` is the task's index within its call, and `random_bits` is 48 random bits per call. The row's ID sorts after the
     ID `after`, even if another machine with a faster clock wrote that. Raises `Refused` for errors that can be detected
     without a node, while the caller can still handle them.
     """
@@ -161,7 +161,7 @@ def row_values(task: NewTask, *, now_ms: float, place: int, chance: int, after: 
         options["expires_ms"] = expires_ms
     return {
         # Starts with the time in microseconds, so that IDs sort in submit order.
-        "id": f"{max(int(now_ms * 1000), int(after[:14] or '0', 16) + 1):014x}{place:06x}{chance:012x}",
+        "id": f"{max(int(now_ms * 1000), int(after[:14] or '0', 16) + 1):014x}{index:06x}{random_bits:012x}",
         "format": FORMAT,
         "task_key": task.key or None,
         "handler": task.handler,
@@ -171,14 +171,16 @@ def row_values(task: NewTask, *, now_ms: float, place: int, chance: int, after: 
     }
 
 
-def task_of(row: OutboxRow, now_ms: float) -> NewTask | Kept:
-    """Return the task to submit now, or a `Kept` that says why the row cannot be submitted."""
-    options = _read(row.options)
+def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
+    """Return the task to submit now, or a `RowUpdate` that says why the row cannot be submitted."""
+    options = _parse_options(row.options)
     if options is None:
-        return Kept(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
+        return RowUpdate(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
     expires_ms = options.pop("expires_ms", 0)
     if row.format > FORMAT or options.keys() - _DEFAULTS.keys() - _EXTRAS:
-        return Kept(int(now_ms) + NEWER_MS, row.refusals, "written by a newer version: upgrade the relay")
+        return RowUpdate(
+            int(now_ms) + NEWER_FORMAT_RETRY_MS, row.refusals, "written by a newer version: upgrade the relay"
+        )
     if expires_ms:  # an expired task is submitted too, so that the cluster records it as expired
         left_ms = expires_ms - max(now_ms, options.get("at_ms", 0))
         options["expires_s"] = max(left_ms, 0.001) / 1000
@@ -187,33 +189,33 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | Kept:
 
 def order_key_of(options: str) -> str:
     """Return the order key in a row's options, or "" if there is none."""
-    found = (_read(options) or {}).get("order_key", "")
-    return found if isinstance(found, str) else ""
+    parsed = (_parse_options(options) or {}).get("order_key", "")
+    return parsed if isinstance(parsed, str) else ""
 
 
-def kept(answer: Submitted, refusals: int, now_ms: float) -> Kept | None:
+def update_after_submit(answer: Submitted, refusals: int, now_ms: float) -> RowUpdate | None:
     """Return the row's new values after a failed submit, or None if the task is stored and the row can be deleted."""
     if answer.error is None:
         return None
     match "unavailable" if answer.error == BEHIND_FAILURE else answer.code:  # only the earlier row was refused
         case "unavailable":
-            return Kept(int(now_ms) + AGAIN_MS, refusals, answer.error)
+            return RowUpdate(int(now_ms) + RETRY_MS, refusals, answer.error)
         case "resource-exhausted":
-            return Kept(int(now_ms + answer.retry_after_s * 1000), refusals, answer.error)
+            return RowUpdate(int(now_ms + answer.retry_after_s * 1000), refusals, answer.error)
         case _:
             is_last = refusals + 1 >= REFUSALS_MAX
-            return Kept(None if is_last else int(now_ms) + 1000 * 2**refusals, refusals + 1, answer.error)
+            return RowUpdate(None if is_last else int(now_ms) + 1000 * 2**refusals, refusals + 1, answer.error)
 
 
-def _read(options: str) -> dict[str, Any] | None:
+def _parse_options(options: str) -> dict[str, Any] | None:
     """Parse a row's options, or return None if they are malformed. One such row must not stop the relay."""
     try:
-        found = json.loads(options)
-        if not isinstance(found, dict):
+        parsed = json.loads(options)
+        if not isinstance(parsed, dict):
             return None
-        found["unsure"] = tuple(found.get("unsure", ()))
-        found["trace"] = valid_trace(found.get("trace"))
-        found["metadata"] = b64decode(found.get("metadata", ""), validate=True)
+        parsed["unsure"] = tuple(parsed.get("unsure", ()))
+        parsed["trace"] = valid_trace(parsed.get("trace"))
+        parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)
     except (TypeError, ValueError):
         return None
-    return found if all(isinstance(found.get(name, 0), int) for name in ("at_ms", "expires_ms")) else None
+    return parsed if all(isinstance(parsed.get(name, 0), int) for name in ("at_ms", "expires_ms")) else None

@@ -18,27 +18,27 @@ from types import TracebackType
 from typing import Any
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.outbox.database import Database, database_of, what_failed
+from quorate.cluster.outbox.database import Database, database_of, describe_error
 from quorate.cluster.outbox.outbox_table import (
-    AGAIN_MS,
     LOCKED,
-    ORDERED,
-    Kept,
+    ORDER_KEY_PATTERN,
+    RETRY_MS,
     OutboxRow,
     OutboxTable,
-    fitting,
-    kept,
+    RowUpdate,
     row_of,
+    rows_that_fit,
     task_of,
+    update_after_submit,
 )
-from quorate.cluster.outbox.row_order import Earlier, postponed
+from quorate.cluster.outbox.row_order import OrderedRow, postponed
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.refusals import behind_failure
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.watched_thread import WatchedThread
 
-LOOK_S = 0.1  # poll interval; a task waits half of it on average, and a poll costs the database 0.1 ms
-AGAIN_S = 1.0  # pause after a database error
+POLL_S = 0.1  # poll interval; a task waits half of it on average, and a poll costs the database 0.1 ms
+RECONNECT_S = 1.0  # pause after a database error
 ROWS_MAX = 1000  # per round, so that they fit in one call
 KEYS_S = 1.0  # timeout for reserving keys; an election takes a tenth of it
 SUBMIT_S = 5.0  # bounds how long rows stay locked and how long stopping takes
@@ -58,8 +58,8 @@ class Relay:
     def __init__(self, client: Client, table: OutboxTable, connect: Callable[[], Any]) -> None:
         self._client, self._table, self._connect = client, table, connect
         self._thread = WatchedThread("quorate-outbox", self._run, self._failed)
-        self._with_database = _Trouble("the database")
-        self._with_cluster = _Trouble("the cluster")
+        self._database_outage = _OutageLog("the database")
+        self._cluster_outage = _OutageLog("the cluster")
 
     def __enter__(self) -> Relay:
         self.start()
@@ -82,13 +82,13 @@ class Relay:
         """Run the relay in the foreground until SIGTERM or SIGINT. Call this from the main thread."""
         stopping = self._thread.stopping
         before = {
-            number: signal.signal(number, lambda *_: stopping.set()) for number in (signal.SIGTERM, signal.SIGINT)
+            signum: signal.signal(signum, lambda *_: stopping.set()) for signum in (signal.SIGTERM, signal.SIGINT)
         }
         try:
             self._run()
         finally:
-            for number, handler in before.items():
-                signal.signal(number, handler)
+            for signum, handler in before.items():
+                signal.signal(signum, handler)
 
     def run_once(self) -> None:
         """Submit the committed rows and return, for example in a test.
@@ -111,12 +111,12 @@ class Relay:
                 if database is None:
                     database = database_of(self._connect())
                 pause_s = self._round(database)
-                self._with_database.may_be_over()
-                self._with_cluster.may_be_over()
+                self._database_outage.end_if_quiet()
+                self._cluster_outage.end_if_quiet()
             except Exception as error:
-                self._with_database.is_there(what_failed(error, self._table.name))
+                self._database_outage.note_error(describe_error(error, self._table.name))
                 _close(database)
-                database, pause_s = None, AGAIN_S
+                database, pause_s = None, RECONNECT_S
         _close(database)
 
     def _failed(self, error: BaseException) -> None:
@@ -126,32 +126,32 @@ class Relay:
         """Submit one batch of rows, and return the seconds to wait before the next round."""
         rows = self._take(database)
         if without_key := [row for row in rows if row.task_key is None]:
-            self._give_keys(database, without_key)  # its commit releases the row locks
+            self._assign_keys(database, without_key)  # its commit releases the row locks
             rows = [row for row in self._take(database) if row.task_key is not None]
         if not rows:
             database.rollback()
-            return LOOK_S
-        left = self._submit(database, rows)
-        gone = [{"id": row.id} for row in rows if row.id not in left]
-        if gone:
-            database.execute(self._table.delete, gone)
-        self._keep(database, left)
+            return POLL_S
+        updates = self._submit(database, rows)
+        deletions = [{"id": row.id} for row in rows if row.id not in updates]
+        if deletions:
+            database.execute(self._table.delete, deletions)
+        self._postpone(database, updates)
         database.commit()
-        return 0.0 if gone else LOOK_S
+        return 0.0 if deletions else POLL_S
 
     def _take(self, database: Database) -> list[OutboxRow]:
         locked = "" if database.is_sqlite else LOCKED
         now_ms = int(time.time() * 1000)
-        lengths = database.execute(self._table.measure + locked, {"now_ms": now_ms, "count": ROWS_MAX})
+        lengths = database.execute(self._table.select_sizes + locked, {"now_ms": now_ms, "count": ROWS_MAX})
         if not lengths:
             return []
-        count = fitting([length for (length,) in lengths])
-        found = database.execute(self._table.take + locked, {"now_ms": now_ms, "count": count})
+        count = rows_that_fit([length for (length,) in lengths])
+        found = database.execute(self._table.select_due + locked, {"now_ms": now_ms, "count": count})
         if database.is_sqlite:
             database.rollback()  # do not block the application during the call to the cluster
         return [row_of(values) for values in found]
 
-    def _give_keys(self, database: Database, rows: Sequence[OutboxRow]) -> None:
+    def _assign_keys(self, database: Database, rows: Sequence[OutboxRow]) -> None:
         """Assign keys and commit them before the submit, so that a relay crash cannot cause a second task.
 
         A row keeps a key that another relay has already assigned.
@@ -159,38 +159,38 @@ class Relay:
         try:
             keys = self._client.reserve(len(rows), KEYS_S)
         except QuorateError as error:  # rows that have a key can still be submitted
-            self._with_cluster.is_there(str(error))
-            try_ms = int(time.time() * 1000) + AGAIN_MS
-            self._keep(database, {row.id: Kept(try_ms, row.refusals, str(error)) for row in rows})
+            self._cluster_outage.note_error(str(error))
+            try_ms = int(time.time() * 1000) + RETRY_MS
+            self._postpone(database, {row.id: RowUpdate(try_ms, row.refusals, str(error)) for row in rows})
         else:
-            given = [{"id": row.id, "task_key": key} for row, key in zip(rows, keys, strict=True)]
-            database.execute(self._table.give_key, given)
+            assignments = [{"id": row.id, "task_key": key} for row, key in zip(rows, keys, strict=True)]
+            database.execute(self._table.assign_key, assignments)
         database.commit()
 
-    def _submit(self, database: Database, rows: Sequence[OutboxRow]) -> dict[str, Kept]:
+    def _submit(self, database: Database, rows: Sequence[OutboxRow]) -> dict[str, RowUpdate]:
         """Submit the rows' tasks, and return the new values of the rows that stay in the table, by ID."""
         now_ms = time.time() * 1000
-        made = [(row, task_of(row, now_ms)) for row in sorted(rows, key=lambda row: row.id)]
-        left = {row.id: task for row, task in made if isinstance(task, Kept)}
-        if ordered := {row.id: row for row, task in made if isinstance(task, NewTask) and task.order_key}:
-            left |= postponed(ordered, self._ordered_before(database, max(ordered)), int(now_ms))
+        converted = [(row, task_of(row, now_ms)) for row in sorted(rows, key=lambda row: row.id)]
+        updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
+        if ordered := {row.id: row for row, task in converted if isinstance(task, NewTask) and task.order_key}:
+            updates |= postponed(ordered, self._ordered_before(database, max(ordered)), int(now_ms))
             if database.is_sqlite:
                 database.rollback()
-        tasks = [(row, task) for row, task in made if isinstance(task, NewTask) and row.id not in left]
-        answers = self._answers([task for _, task in tasks], time.monotonic() + SUBMIT_S)
+        tasks = [(row, task) for row, task in converted if isinstance(task, NewTask) and row.id not in updates]
+        answers = self._submit_tasks([task for _, task in tasks], time.monotonic() + SUBMIT_S)
         for (row, _), answer in zip(tasks, answers, strict=True):
-            if (stays := kept(answer, row.refusals, time.time() * 1000)) is not None:
-                left[row.id] = stays
-        self._tell(rows, left, answers)
-        return left
+            if (update := update_after_submit(answer, row.refusals, time.time() * 1000)) is not None:
+                updates[row.id] = update
+        self._log_failures(rows, updates, answers)
+        return updates
 
-    def _ordered_before(self, database: Database, before: str) -> Iterator[Earlier]:
-        values = {"after": "", "before": before, "pattern": ORDERED, "count": ROWS_MAX}
+    def _ordered_before(self, database: Database, before: str) -> Iterator[OrderedRow]:
+        values = {"after": "", "before": before, "pattern": ORDER_KEY_PATTERN, "count": ROWS_MAX}
         while page := database.execute(self._table.ordered, values):
             yield from page
             values["after"] = page[-1][0]
 
-    def _answers(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
+    def _submit_tasks(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
         """Return one answer per task. If the whole call is refused, submit each task alone to isolate the cause."""
         if not tasks:
             return []
@@ -209,20 +209,24 @@ class Relay:
             if task.order_key in failed:
                 yield behind_failure(task.key, failed[task.order_key])
                 continue
-            [answer] = self._answers([task], deadline)
+            [answer] = self._submit_tasks([task], deadline)
             if task.order_key and answer.error is not None:
                 failed[task.order_key] = answer.code
             yield answer
 
-    def _keep(self, database: Database, left: dict[str, Kept]) -> None:
-        if left:
-            database.execute(self._table.keep, [{"id": one} | stays._asdict() for one, stays in left.items()])
+    def _postpone(self, database: Database, updates: dict[str, RowUpdate]) -> None:
+        if updates:
+            database.execute(
+                self._table.postpone, [{"id": row_id} | update._asdict() for row_id, update in updates.items()]
+            )
 
-    def _tell(self, rows: Sequence[OutboxRow], left: dict[str, Kept], answers: Sequence[Submitted]) -> None:
-        missed = [answer.error for answer in answers if answer.code in ("unavailable", "resource-exhausted")]
-        if missed:
-            self._with_cluster.is_there(str(missed[0]))
-        refused = [row for row in rows if row.id in left and left[row.id].refusals > row.refusals]
+    def _log_failures(
+        self, rows: Sequence[OutboxRow], updates: dict[str, RowUpdate], answers: Sequence[Submitted]
+    ) -> None:
+        temporary_errors = [answer.error for answer in answers if answer.code in ("unavailable", "resource-exhausted")]
+        if temporary_errors:
+            self._cluster_outage.note_error(str(temporary_errors[0]))
+        refused = [row for row in rows if row.id in updates and updates[row.id].refusals > row.refusals]
         if refused:
             first = refused[0]
             _log.warning(
@@ -230,26 +234,26 @@ class Relay:
                 len(refused),
                 first.handler,
                 first.task_key,
-                left[first.id].error,
+                updates[first.id].error,
             )
 
 
-class _Trouble:
+class _OutageLog:
     """Logs the start and the end of an outage, instead of an error in every round."""
 
     def __init__(self, subject: str) -> None:
         self._subject = subject
-        self._seen_s: float | None = None
+        self._last_error_s: float | None = None
 
-    def is_there(self, why: str) -> None:
-        if self._seen_s is None:
+    def note_error(self, why: str) -> None:
+        if self._last_error_s is None:
             _log.warning("outbox: tasks are waiting for %s; retrying: %s", self._subject, why)
-        self._seen_s = time.monotonic()
+        self._last_error_s = time.monotonic()
 
-    def may_be_over(self) -> None:
-        if self._seen_s is not None and time.monotonic() - self._seen_s > QUIET_S:
+    def end_if_quiet(self) -> None:
+        if self._last_error_s is not None and time.monotonic() - self._last_error_s > QUIET_S:
             _log.warning("outbox: tasks are no longer waiting for %s", self._subject)
-            self._seen_s = None
+            self._last_error_s = None
 
 
 def _close(database: Database | None) -> None:

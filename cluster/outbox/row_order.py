@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from quorate.cluster.outbox.outbox_table import Kept, OutboxRow, order_key_of
+from quorate.cluster.outbox.outbox_table import OutboxRow, RowUpdate, order_key_of
 
 LOCKED_MS = 100  # the earlier row is probably being submitted by another relay
 GIVEN_UP_MS = 10_000  # the earlier row waits for an operator
 
-Earlier = tuple[str, str, int | None]  # the ID, options and `try_ms` of a row that has an order key
+OrderedRow = tuple[str, str, int | None]  # the ID, options and `try_ms` of a row that has an order key
 
 
-def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[Earlier], now_ms: int) -> dict[str, Kept]:
+def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[OrderedRow], now_ms: int) -> dict[str, RowUpdate]:
     """Return the new values of the rows in `batch` that must wait for a row outside it. `earlier` is sorted by ID."""
     order_keys = {row_id: order_key_of(row.options) for row_id, row in batch.items()}
     undecided, blockers = set(order_keys.values()), dict[str, tuple[str, int | None]]()
@@ -30,6 +30,8 @@ def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[Earlier], now_ms
     for row_id, row in batch.items():
         first, try_ms = blockers.get(order_keys[row_id], (row_id, 0))
         if first < row_id:
-            again_ms = now_ms + GIVEN_UP_MS if try_ms is None else max(try_ms, now_ms + LOCKED_MS)
-            waiting[row_id] = Kept(again_ms, row.refusals, f"waiting for row {first}, which has the same order key")
+            next_try_ms = now_ms + GIVEN_UP_MS if try_ms is None else max(try_ms, now_ms + LOCKED_MS)
+            waiting[row_id] = RowUpdate(
+                next_try_ms, row.refusals, f"waiting for row {first}, which has the same order key"
+            )
     return waiting

@@ -18,20 +18,24 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import SingleLedger, operations
 from quorate.executor import Answer, Task
 
-ToKeep = instructions.StoreResults | instructions.StoreRetry | instructions.StoreDead | instructions.Doubt
+StoreInstruction = instructions.StoreResults | instructions.StoreRetry | instructions.StoreDead | instructions.Doubt
 
 
 class Delivery:
     """One record, from its arrival until the core has finished with it.
 
-    `keep` stores what a node would store in Kafka. `unwanted` holds the keys that are being cancelled.
+    `store` stores what a node would store in Kafka. `unwanted` holds the keys that are being cancelled.
     `pending` is the run or check that the core is waiting for, if any.
     """
 
     def __init__(
-        self, record: Record, ledger: SingleLedger, keep: Callable[[ToKeep, Record], None], unwanted: Container[int]
+        self,
+        record: Record,
+        ledger: SingleLedger,
+        store: Callable[[StoreInstruction, Record], None],
+        unwanted: Container[int],
     ) -> None:
-        self.record, self._ledger, self._keep = record, ledger, keep
+        self.record, self._ledger, self._store = record, ledger, store
         self._life, self._now = TaskLife(), 0.0
         self.pending: Task | None = None
         self.is_check = False
@@ -75,10 +79,10 @@ class Delivery:
             case instructions.MarkClaimed(pairs=pairs, outcome=outcome):
                 return events.MarkAnswered(keys=keys, answers=perform(operations.execute(pairs, outcome)))
             case instructions.Doubt(why=why):
-                self._keep(instruction, self.record)
+                self._store(instruction, self.record)
                 return events.DoubtAnswered(keys=keys, doubted=set(perform(operations.doubt(keys, why))))
             case instructions.StoreResults() | instructions.StoreRetry() | instructions.StoreDead():
-                self._keep(instruction, self.record)
+                self._store(instruction, self.record)
                 return events.WriteAcked(keys=keys)
             case instructions.Run(tasks=tasks) | instructions.Check(tasks=tasks):
                 [self.pending], self.is_check = tasks, isinstance(instruction, instructions.Check)

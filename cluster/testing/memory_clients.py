@@ -189,14 +189,14 @@ def in_memory(*, at_once: bool = False, now: datetime | None = None) -> Iterator
     """
     client = MemoryClient(at_once=at_once, now=now)
     before = use_transports(client.cluster)
-    moved = {one: one.move() for one in list(clients) if not isinstance(one, _InMemory)}
+    previous_states = {other: other.move() for other in list(clients) if not isinstance(other, _InMemory)}
     try:
         yield client
     finally:
         use_transports(before)
-        for one in list(clients):
-            if not isinstance(one, _InMemory):
-                one.move(moved.get(one))
+        for other in list(clients):
+            if not isinstance(other, _InMemory):
+                other.move(previous_states.get(other))
 
 
 def _key(task: Keyed | int) -> Any:

@@ -66,8 +66,8 @@ class SubmittedTask:
     key: int
 
     def __str__(self) -> str:
-        told = [*map(repr, self.args), *(f"{name}={value!r}" for name, value in self.kwargs.items())]
-        return f"{self.handler}({', '.join(told)})"
+        arguments = [*map(repr, self.args), *(f"{name}={value!r}" for name, value in self.kwargs.items())]
+        return f"{self.handler}({', '.join(arguments)})"
 
 
 class MemoryCluster(MemoryQueues):
@@ -90,16 +90,16 @@ class MemoryCluster(MemoryQueues):
         self._handlers, self._now_ms, self._arguments_of = handlers, now_ms, arguments_of
         self._ledger = SingleLedger([table], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
-        self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, died=self._dead.append)
+        self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, on_dead=self._dead.append)
         self.recurring = MemorySchedules(
             self._ledger, table, now_ms=now_ms, check=self.tasks.check, submit=self._submit
         )
-        self._told: dict[int, SubmittedTask] = {}
+        self._submitted: dict[int, SubmittedTask] = {}
 
     @property
     def submitted(self) -> list[SubmittedTask]:
         """All accepted tasks, oldest first."""
-        return list(self._told.values())
+        return list(self._submitted.values())
 
     def next_ms(self) -> int | None:
         """Return when the next task or firing is due, or None."""
@@ -143,13 +143,13 @@ class MemoryCluster(MemoryQueues):
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Search the history, which is treated as a single record."""
         refuse_filter(chosen)
-        place, runs = parse_cursor(cursor), self.tasks.runs
+        position, runs = parse_cursor(cursor), self.tasks.runs
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
         if runs:
             record = StoredRecord(0, 0, self._now_ms(), b"", encode_block(NODE, runs))
-            search.scan(record, None if place is None else place[1])
-        is_rest = search.is_full and search.cursor != "0:0"
-        cursor = search.cursor if is_rest else ""
+            search.scan(record, None if position is None else position[1])
+        has_more = search.is_full and search.cursor != "0:0"
+        cursor = search.cursor if has_more else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
@@ -164,11 +164,11 @@ class MemoryCluster(MemoryQueues):
                     sentence="the task is queued, because this in-memory cluster only records tasks; call `run_all()` to run it",
                 ),
             )
-        told = self._told.get(key)
+        submitted = self._submitted.get(key)
         view = ExplainView(
             key=key,
             state=status.state.value,
-            handler="" if told is None else told.handler,
+            handler="" if submitted is None else submitted.handler,
             submitted_ms=runs[-1].submitted_ms if runs else 0,
             whys=whys,
             runs=runs,
@@ -210,11 +210,15 @@ class MemoryCluster(MemoryQueues):
 
     def _submit(self, task: NewTask) -> Submitted:
         answer = self.tasks.submit(task)
-        if answer.error is None and answer.key not in self._told:
-            self._told[answer.key] = _told(task, answer.key, *self._arguments_of(task))
+        if answer.error is None and answer.key not in self._submitted:
+            self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))
         return answer
 
 
-def _told(task: NewTask, key: int, args: list[Any], kwargs: dict[str, Any]) -> SubmittedTask:
-    given = {one.name: getattr(task, one.name) for one in TASK_OPTIONS if getattr(task, one.name) != one.default}
-    return SubmittedTask(task.handler, tuple(args), kwargs, given, key)
+def _submitted_task(task: NewTask, key: int, args: list[Any], kwargs: dict[str, Any]) -> SubmittedTask:
+    options = {
+        option.name: getattr(task, option.name)
+        for option in TASK_OPTIONS
+        if getattr(task, option.name) != option.default
+    }
+    return SubmittedTask(task.handler, tuple(args), kwargs, options, key)

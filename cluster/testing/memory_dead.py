@@ -24,7 +24,7 @@ class MemoryDead:
         self._settled: set[int] = set()
 
     def page(self, chosen: DeadFilter, *, with_arguments: bool) -> DeadPage:
-        views = [one.view if with_arguments else replace(one.view, arguments=None) for one in self._find(chosen)]
+        views = [found.view if with_arguments else replace(found.view, arguments=None) for found in self._find(chosen)]
         return DeadPage(tasks=tuple(views), cursor="", looked=len(self._records), total=len(self._records))
 
     def settle(self, verb: str, chosen: DeadFilter, *, who: str, tasks: MemoryTasks) -> SettledPage:
@@ -32,16 +32,18 @@ class MemoryDead:
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         looked = len(self._records)
-        views = [self._settle(Verb(verb), one, who, tasks) for one in self._find(chosen)]
+        views = [self._settle(Verb(verb), found, who, tasks) for found in self._find(chosen)]
         return SettledPage(tasks=tuple(views), cursor="", looked=looked, total=looked)
 
-    def _settle(self, verb: Verb, one: FoundDead, who: str, tasks: MemoryTasks) -> SettledView:
-        view, new_key = one.view, 0
+    def _settle(self, verb: Verb, found: FoundDead, who: str, tasks: MemoryTasks) -> SettledView:
+        view, new_key = found.view, 0
         if view.settled:
             return SettledView(key=view.key, place=view.place, error=f"already resolved: {view.settled}")
-        if verb is Verb.RETRY and one.envelope is not None:
+        if verb is Verb.RETRY and found.envelope is not None:
             new_key = self._ledger.reserve(1).start
-            tasks.store(new_key, encode_envelope(retry_of_dead(one.envelope, view.key, self._now_ms())), one.priority)
+            tasks.store(
+                new_key, encode_envelope(retry_of_dead(found.envelope, view.key, self._now_ms())), found.priority
+            )
         settlement = Settlement(
             verb=verb, place=view.place, who=who or "unknown", at_ms=self._now_ms(), new_key=new_key
         )

@@ -58,7 +58,7 @@ class MemoryQueues:
             if its_state == state and query.matches(envelope.handler, tenant_of(envelope.options))
         ]
         first = FirstTasks(query)
-        first.add(replace(one, node=NODE) if state == RUNNING else one for one in views)
+        first.add(replace(view, node=NODE) if state == RUNNING else view for view in views)
         return first.page()
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:

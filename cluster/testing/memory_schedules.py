@@ -18,7 +18,7 @@ from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import CommandRefused, SingleLedger
 from quorate.executor.encoding.payload import CallShape
 
-AT_ONCE = 500  # schedules per iteration
+BATCH_SIZE = 500  # schedules per iteration
 
 
 class MemorySchedules:
@@ -62,7 +62,7 @@ class MemorySchedules:
             for name in sorted(self._agenda.open):
                 self._store(name)
             self._agenda.follow(self._table.states())
-            due = [entry for entry in self._agenda.due(self._now_ms(), AT_ONCE) if self._decide(entry)]
+            due = [entry for entry in self._agenda.due(self._now_ms(), BATCH_SIZE) if self._decide(entry)]
 
     def _decide(self, entry: Entry) -> bool:
         """Fire or skip a schedule's due times. Return False if there was nothing to decide."""

@@ -23,7 +23,7 @@ from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.testing.delivery import Delivery, ToKeep
+from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
@@ -50,7 +50,7 @@ from quorate.executor.handlers.batch import size_after
 from quorate.executor.handlers.guarantee import check_name
 
 NODE = "memory"
-NOTHING = encode_value(None)
+ENCODED_NONE = encode_value(None)
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
@@ -71,7 +71,7 @@ class StoredTask:
 class MemoryTasks:
     """The task queue. Not thread-safe.
 
-    `now_ms` returns the wall clock, rounded up. `died` receives the key and the dead-letter record of a task. `open`
+    `now_ms` returns the wall clock, rounded up. `on_dead` receives the key and the dead-letter record of a task. `open`
     has the unfinished tasks by key.
     """
 
@@ -81,9 +81,9 @@ class MemoryTasks:
         handlers: Mapping[str, Handler],
         *,
         now_ms: Callable[[], int],
-        died: Callable[[int, bytes], None],
+        on_dead: Callable[[int, bytes], None],
     ) -> None:
-        self._ledger, self._handlers, self._now_ms, self._died = ledger, handlers, now_ms, died
+        self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retrying = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._sorter = RecordSorter(HandlerTerms(handlers), frozenset(), frozenset, OperatorRules)
         self.open: dict[int, StoredTask] = {}
@@ -92,7 +92,7 @@ class MemoryTasks:
         self._orders: dict[int, dict[int, None]] = {}  # the open keys of each order key's digest, oldest first
         self._due: list[tuple[int, int]] = []  # a heap of times and keys, some of which have been executed since
         self._results: dict[int, bytes] = {}
-        self._deaths: dict[int, StoreDead] = {}
+        self._dead_letters: dict[int, StoreDead] = {}
         self.runs: list[EndedRun] = []  # in the order in which they ended
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
@@ -108,8 +108,8 @@ class MemoryTasks:
         refused = refuse_names(handler, priority, self._handlers.keys())
         if refused is not None:
             return refused
-        misfit = refuse_call(handler, {self._handlers[handler].parameters}, call, unsure)
-        return None if misfit is None else Submitted(key=0, error=misfit, code="invalid")
+        mismatch = refuse_call(handler, {self._handlers[handler].parameters}, call, unsure)
+        return None if mismatch is None else Submitted(key=0, error=mismatch, code="invalid")
 
     def submit(self, task: NewTask) -> Submitted:
         now_ms = self._now_ms()
@@ -208,22 +208,22 @@ class MemoryTasks:
             return []
         batch = declared.batch
 
-        def group(each: int) -> tuple[str, str, int]:
-            one = decode_envelope(self.open[each].value)
-            return one.handler, one.kind, size_after(batch, one.after - answered_of(one.options))
+        def group(other: int) -> tuple[str, str, int]:
+            envelope = decode_envelope(self.open[other].value)
+            return envelope.handler, envelope.kind, size_after(batch, envelope.after - answered_of(envelope.options))
 
         wanted, keys = group(key), {key: None}
-        for each in others:
+        for other in others:
             if len(keys) == wanted[2]:
                 break
-            if self.is_runnable(each, early=False) and group(each) == wanted:
-                keys[each] = None
+            if self.is_runnable(other, early=False) and group(other) == wanted:
+                keys[other] = None
         return list(keys)
 
     def begin(self, key: int) -> Task | None:
         """Start an attempt. Return its run or check, to be reported with `ended`, or None if it needs neither."""
         delivery = self._deliveries[key] = Delivery(
-            self._read(self.open[key]), self._ledger, self._keep, self._unwanted
+            self._read(self.open[key]), self._ledger, self._store_outcome, self._unwanted
         )
         return self._next(delivery)
 
@@ -277,27 +277,29 @@ class MemoryTasks:
             return self.ended(key, RunOutcome(key, key, Status.EXPIRED, error=error))
         return task
 
-    def _keep(self, instruction: ToKeep, record: Record) -> None:
+    def _store_outcome(self, instruction: StoreInstruction, record: Record) -> None:
         task = self.open[record.task.key]
         match instruction:
             case StoreResults(results=[result]):
                 self._results[task.key] = result
             case StoreRetry():
                 delayed = decode_delayed(retry_record(instruction, record, self._retrying, self._now_ms()).value)
-                self._note(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
+                self._record_run(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
                 task.value, task.due_ms = delayed.value, delayed.due_ms
                 heapq.heappush(self._due, (task.due_ms, task.key))
             case StoreDead():
-                self._deaths[task.key] = instruction
-                self._died(task.key, dead_record(instruction, record, self._retrying, self._now_ms()))
+                self._dead_letters[task.key] = instruction
+                self._on_dead(task.key, dead_record(instruction, record, self._retrying, self._now_ms()))
             case Doubt(why=why):
                 task.why = why
-                self._note(task, RunState.IN_DOUBT, why)
+                self._record_run(task, RunState.IN_DOUBT, why)
 
     def _close_if_executed(self, key: int) -> None:
         if (outcome := self._ledger.outcome(key)) is not None and (task := self.open.pop(key, None)) is not None:
             self._unwanted.discard(key)
-            self._note(task, RunState(outcome), self._deaths[key].reason if key in self._deaths else "")
+            self._record_run(
+                task, RunState(outcome), self._dead_letters[key].reason if key in self._dead_letters else ""
+            )
             if task.order:
                 self._release_successor(task)
 
@@ -314,16 +316,16 @@ class MemoryTasks:
         claim = self._ledger.claim_of(key)
         return claim is not None and claim.standing()
 
-    def _note(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
-        one, now_ms = decode_envelope(task.value), self._now_ms()
+    def _record_run(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
+        envelope, now_ms = decode_envelope(task.value), self._now_ms()
         self.runs.append(
             EndedRun(
                 key=task.key,
-                handler=one.handler,
-                kind=one.kind,
+                handler=envelope.handler,
+                kind=envelope.kind,
                 state=state,
-                attempt=one.after + 1,
-                submitted_ms=one.submitted_ms,
+                attempt=envelope.after + 1,
+                submitted_ms=envelope.submitted_ms,
                 ended_ms=min(now_ms, again_ms or now_ms),  # the clock has advanced since the retry was planned
                 run_ms=round(1000 * task.run_s),
                 error=error.partition("\n")[0],
@@ -336,9 +338,11 @@ class MemoryTasks:
         if outcome is not None:
             state = STATES.get(outcome, TaskState.DEAD)
             if state is TaskState.DEAD:
-                death = self._deaths[key]
-                return TaskStatus(key=key, state=state, error=death.reason, error_classes=tuple(death.classes))
-            result = self._results.get(key, NOTHING) if with_result and state is TaskState.DONE else None
+                dead_letter = self._dead_letters[key]
+                return TaskStatus(
+                    key=key, state=state, error=dead_letter.reason, error_classes=tuple(dead_letter.classes)
+                )
+            result = self._results.get(key, ENCODED_NONE) if with_result and state is TaskState.DONE else None
             return TaskStatus(key=key, state=state, result=result)
         task = self.open.get(key)
         if task is None:
@@ -375,7 +379,7 @@ class MemoryTasks:
         return counts, open_keys
 
     def cancel(self, key: int) -> Cancellation:
-        before = self._known(key)
+        before = self._ledger_facts(key)
         if key in self.open:
             self._unwanted.add(key)
         if key in self._deliveries:
@@ -383,9 +387,9 @@ class MemoryTasks:
         if may_be_marked(before, {}, _this_node):
             self._ledger.perform(operations.cancel([key]))
             self._close_if_executed(key)
-        return decide_answer(self._known(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
+        return decide_answer(self._ledger_facts(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
 
-    def _known(self, key: int) -> LedgerFacts:
+    def _ledger_facts(self, key: int) -> LedgerFacts:
         ledger = self._ledger
         return LedgerFacts(
             key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), high_water=ledger.high_water()

@@ -32,7 +32,7 @@ from quorate.executor.handlers.registry import registered
 ADDRESS = "memory:1"
 
 
-class _Declared(Mapping[str, Handler]):
+class _DeclaredHandlers(Mapping[str, Handler]):
     """A live view of the handlers that are declared in this process."""
 
     def __getitem__(self, name: str) -> Handler:
@@ -53,7 +53,7 @@ def _arguments_of(task: NewTask) -> tuple[list[Any], dict[str, Any]]:
     return args, kwargs
 
 
-class _Ended(Exception):
+class _AbortedCall(Exception):
     """Imitates the error that gRPC raises for an aborted call."""
 
     def __init__(self, code: Any, details: str, trailer: Sequence[tuple[str, str]]) -> None:
@@ -61,7 +61,7 @@ class _Ended(Exception):
         self.code, self.details, self.trailing_metadata = lambda: code, lambda: details, lambda: trailer
 
 
-class _Call:
+class _CallContext:
     """Imitates the parts of gRPC's server-side call context that the servicer uses."""
 
     def __init__(self, timeout_s: float) -> None:
@@ -75,7 +75,7 @@ class _Call:
         self._trailer = trailer
 
     def abort(self, code: Any, details: str) -> NoReturn:
-        raise _Ended(code, details, self._trailer)
+        raise _AbortedCall(code, details, self._trailer)
 
 
 class MemoryTransports:
@@ -89,7 +89,7 @@ class MemoryTransports:
         # so starting at the current time keeps the keys of successive clusters distinct.
         first_key = time.time_ns() // 1000
         self._cluster = MemoryCluster(
-            _Declared(), now_ms=self._clock.wall_ms, arguments_of=_arguments_of, first_key=first_key
+            _DeclaredHandlers(), now_ms=self._clock.wall_ms, arguments_of=_arguments_of, first_key=first_key
         )
         self._servicer = Servicer(cast(Any, self._cluster))
         self.runs = TaskRuns(self._cluster, self._clock, self._lock, at_once=at_once)
@@ -100,15 +100,15 @@ class MemoryTransports:
 
     def blocking(self, send: SendBatch, timeout_s: float, access: object) -> Transport:
         def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
-            drive(self._before(method, request))
+            drive(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
-            drive(self.runs.submitted(due))
+            drive(self.runs.run_submitted(due))
             return answer
 
         def submit(task: NewTask) -> Submitted:
             """Send the task in its own batch, because an eager handler may submit again from inside this call."""
             try:
-                return send([task], timeout_s, _unheard)[0]
+                return send([task], timeout_s, _ignore_keys)[0]
             except Exception as error:
                 return answer_of_error(error)
 
@@ -122,14 +122,14 @@ class MemoryTransports:
 
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: object) -> Transport:
         async def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
-            await drive_awaited(self._before(method, request))
+            await drive_awaited(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
-            await drive_awaited(self.runs.submitted(due))
+            await drive_awaited(self.runs.run_submitted(due))
             return answer
 
         async def submit(task: NewTask) -> Submitted:
             try:
-                return (await send([task], timeout_s, _unheard))[0]
+                return (await send([task], timeout_s, _ignore_keys))[0]
             except Exception as error:
                 return answer_of_error(error)
 
@@ -143,15 +143,15 @@ class MemoryTransports:
             close=close,
         )
 
-    def _before(self, method: str, request: Any) -> Steps[None]:
+    def _steps_before(self, method: str, request: Any) -> Steps[None]:
         """Return the steps that run tasks before a call is answered, so that a waiting caller sees them finish."""
         match method:
             case "Wait":
-                return self.runs.awaited(request.keys, request.timeout_s)
+                return self.runs.wait_for(request.keys, request.timeout_s)
             case "Count":
-                return self.runs.asked([key for part in decode_runs(request.runs) for key in part])
+                return self.runs.run_if_in_handler([key for part in decode_runs(request.runs) for key in part])
             case _:
-                return self.runs.asked(())
+                return self.runs.run_if_in_handler(())
 
     def _answer(self, method: str, request: Any, timeout_s: float) -> tuple[Any, list[int]]:
         """Return the response, and the keys that are now due to run in eager mode."""
@@ -162,11 +162,11 @@ class MemoryTransports:
             )
         with self._lock:
             try:
-                answer = getattr(self._servicer, method)(request, _Call(timeout_s))
-            except _Ended as ended:
-                raise error_of(ADDRESS, ended) from None
+                answer = getattr(self._servicer, method)(request, _CallContext(timeout_s))
+            except _AbortedCall as aborted:
+                raise error_of(ADDRESS, aborted) from None
             return answer, self.runs.take_due()
 
 
-def _unheard(keys: Sequence[int]) -> None:
+def _ignore_keys(keys: Sequence[int]) -> None:
     """Ignore the assigned keys, which are needed only when a submit times out."""

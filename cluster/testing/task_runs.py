@@ -23,28 +23,28 @@ from quorate.cluster.values.task import TaskCounts, TaskState
 from quorate.executor import Outcome, Task
 from quorate.executor.worker_process.call_here import run_batch_here, run_batch_in_loop, run_here, run_in_loop
 
-LOOK_S = 0.001  # polling interval for a task that another thread runs
+POLL_S = 0.001  # polling interval for a task that another thread runs
 NOTHING_RUNS = (
     "the task cannot finish, because this in-memory cluster only records tasks; call run_all() or "
     "run(key) on the test client before you wait, or create the client with at_once=True"
 )
 
-Answer = TypeVar("Answer")
-Steps = Generator[Task | list[Task] | float, list[Outcome] | None, Answer]  # yields what to run, or seconds to sleep
+Result = TypeVar("Answer")
+Steps = Generator[Task | list[Task] | float, list[Outcome] | None, Result]  # yields what to run, or seconds to sleep
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class _Inside:
-    """The tasks that this thread or coroutine is running. `later` holds the tasks that they have submitted."""
+class _RunScope:
+    """The tasks that this thread or coroutine is running. `queued` holds the tasks that they have submitted."""
 
     running: set[int] = field(default_factory=set)
-    later: deque[int] = field(default_factory=deque)
+    queued: deque[int] = field(default_factory=deque)
     is_open: bool = True
 
 
-_inside: ContextVar[_Inside | None] = ContextVar("quorate_test_runs", default=None)
+_scope: ContextVar[_RunScope | None] = ContextVar("quorate_test_runs", default=None)
 
 
 class TaskRuns:
@@ -56,18 +56,18 @@ class TaskRuns:
         self._starting: set[int] = set()  # taken from the queue by a caller that is about to run them
 
     def take_due(self) -> list[int]:
-        """Return the keys to pass to `submitted`. Until they start, other threads treat them as running."""
+        """Return the keys to pass to `run_submitted`. Until they start, other threads treat them as running."""
         with self._lock:
             keys = self._cluster.tasks.take_due() if self.at_once else []
-            if _present() is None:
+            if _current_scope() is None:
                 self._starting.update(keys)
             return keys
 
-    def submitted(self, keys: Sequence[int]) -> Steps[None]:
+    def run_submitted(self, keys: Sequence[int]) -> Steps[None]:
         """Run the keys from `take_due`. Inside a handler they run after it."""
-        inside = _present()
-        if inside is not None:
-            inside.later.extend(keys)
+        scope = _current_scope()
+        if scope is not None:
+            scope.queued.extend(keys)
             return
         try:
             yield from self._run_each(keys)
@@ -75,32 +75,32 @@ class TaskRuns:
             with self._lock:
                 self._starting.difference_update(keys)
 
-    def asked(self, keys: Sequence[int]) -> Steps[None]:
+    def run_if_in_handler(self, keys: Sequence[int]) -> Steps[None]:
         """Run these tasks if the caller is a handler, which may have submitted them and now asks for their state."""
-        if _present() is not None:
+        if _current_scope() is not None:
             yield from self._run_each(keys)
 
-    def awaited(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
+    def wait_for(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
         """Wait for these tasks. In eager mode, advance the clock by up to `timeout_s` and run what becomes due."""
-        yield from self.asked(keys)
+        yield from self.run_if_in_handler(keys)
         until_ms, until_s = self._clock.wall_ms() + int(timeout_s * 1000), time.monotonic() + timeout_s
         while self._are_open(keys):
             if self._is_busy():
                 if time.monotonic() >= until_s:
                     return
-                yield LOOK_S
+                yield POLL_S
             elif not self.at_once:
                 return
-            elif (moment_ms := self._next_ms()) is None or moment_ms > until_ms:
+            elif (due_ms := self._next_ms()) is None or due_ms > until_ms:
                 self._clock.move_to(until_ms)
                 return
             else:
-                yield from self._run_each(self._turn(moment_ms))
+                yield from self._run_each(self._step_to(due_ms))
 
     def pause(self, pause_s: float) -> Steps[None]:
         """Let time pass for a caller that is polling. Raises `WaitTimeout` if no task can run meanwhile."""
         if self._is_busy():
-            yield LOOK_S
+            yield POLL_S
         elif self.at_once:
             yield from self.advance(pause_s)
         else:
@@ -109,8 +109,8 @@ class TaskRuns:
     def advance(self, seconds: float) -> Steps[None]:
         """Advance the clock from one due time to the next, running the due tasks in eager mode."""
         until_ms = self._clock.wall_ms() + round(seconds * 1000)
-        while (moment_ms := self._next_ms()) is not None and moment_ms <= until_ms:
-            due = self._turn(moment_ms)
+        while (due_ms := self._next_ms()) is not None and due_ms <= until_ms:
+            due = self._step_to(due_ms)
             if self.at_once:
                 yield from self._run_each(due)
         self._clock.move_to(until_ms)
@@ -142,36 +142,36 @@ class TaskRuns:
         with self._lock:
             return self._cluster.next_ms()
 
-    def _turn(self, moment_ms: int) -> list[int]:
-        """Move the clock to `moment_ms`, fire the schedules, and return the keys that have become due."""
-        self._clock.move_to(moment_ms)
+    def _step_to(self, due_ms: int) -> list[int]:
+        """Move the clock to `due_ms`, fire the schedules, and return the keys that have become due."""
+        self._clock.move_to(due_ms)
         with self._lock:
             self._cluster.recurring.fire()
             return self._cluster.tasks.take_due()
 
     def _is_busy(self) -> bool:
         """Return whether another thread or coroutine is running a task."""
-        inside = _present()
+        scope = _current_scope()
         with self._lock:
             busy = self._cluster.tasks.running() | self._starting
-            return bool(busy if inside is None else busy.difference(inside.running, inside.later))
+            return bool(busy if scope is None else busy.difference(scope.running, scope.queued))
 
     def _run_each(self, keys: Sequence[int], *, early: bool = False) -> Steps[None]:
-        inside = _present()
-        if inside is not None:
+        scope = _current_scope()
+        if scope is not None:
             for key in keys:
-                yield from self._run(key, inside, early)
+                yield from self._run(key, scope, early)
             return
-        inside = _Inside(later=deque(keys))
-        token = _inside.set(inside)
+        scope = _RunScope(queued=deque(keys))
+        token = _scope.set(scope)
         try:
-            while inside.later:
-                yield from self._run(inside.later.popleft(), inside, early)
+            while scope.queued:
+                yield from self._run(scope.queued.popleft(), scope, early)
         finally:
-            inside.is_open = False
-            _inside.reset(token)
+            scope.is_open = False
+            _scope.reset(token)
 
-    def _run(self, key: int, inside: _Inside, early: bool) -> Steps[None]:
+    def _run(self, key: int, scope: _RunScope, early: bool) -> Steps[None]:
         """Run all attempts of a task, except for retries that the handler asked to delay.
 
         A batch handler also receives the tasks that would run later and fit into the batch.
@@ -182,41 +182,43 @@ class TaskRuns:
                 self._starting.discard(key)
                 if not tasks.is_runnable(key, early=early):
                     return
-                handler, batch = tasks.handler_of(key), tasks.batch_of(key, inside.later)
-                pending = {each: task for each in batch or [key] if (task := tasks.begin(each)) is not None}
+                handler, batch = tasks.handler_of(key), tasks.batch_of(key, scope.queued)
+                pending = {task_key: task for task_key in batch or [key] if (task := tasks.begin(task_key)) is not None}
             while pending:  # checks may come before the run
-                single = next((each for each, task in pending.items() if not batch or task.handler != handler), None)
-                chosen, held = list(pending) if single is None else [single], list(pending)
-                inside.running.update(held)
+                single = next(
+                    (task_key for task_key, task in pending.items() if not batch or task.handler != handler), None
+                )
+                chosen, claimed = list(pending) if single is None else [single], list(pending)
+                scope.running.update(claimed)
                 try:
                     outcomes = yield list(pending.values()) if single is None else pending[single]
                     assert outcomes is not None
                 except BaseException:
                     with self._lock:
-                        for each in held:
-                            tasks.put_back(each)
+                        for task_key in claimed:
+                            tasks.put_back(task_key)
                     raise
                 finally:
-                    inside.running.difference_update(held)
+                    scope.running.difference_update(claimed)
                 with self._lock:
-                    following = pending | dict(zip(chosen, map(tasks.ended, chosen, outcomes), strict=True))
-                pending = {each: task for each, task in following.items() if task is not None}
+                    next_steps = pending | dict(zip(chosen, map(tasks.ended, chosen, outcomes), strict=True))
+                pending = {task_key: task for task_key, task in next_steps.items() if task is not None}
             with self._lock:
                 for status in map(tasks.status, batch or [key]):
                     if status.state is TaskState.DEAD:  # pytest shows the log of a failing test
                         _log.warning("task %d of handler %r failed permanently: %s", status.key, handler, status.error)
                 self._cluster.recurring.fire()  # a firing may have waited for the end of this run
                 if self.at_once:
-                    inside.later.extend(tasks.take_due())
+                    scope.queued.extend(tasks.take_due())
             early = False
 
 
-def _present() -> _Inside | None:
-    found = _inside.get()
+def _current_scope() -> _RunScope | None:
+    found = _scope.get()
     return found if found is not None and found.is_open else None
 
 
-def drive(steps: Steps[Answer]) -> Answer:
+def drive(steps: Steps[Result]) -> Result:
     """Run the steps in this thread and return their result."""
     try:
         step = next(steps)
@@ -229,13 +231,13 @@ def drive(steps: Steps[Answer]) -> Answer:
                 time.sleep(step)
                 step = next(steps)
     except StopIteration as end:
-        answer: Answer = end.value
-        return answer
+        result: Result = end.value
+        return result
     finally:
         steps.close()
 
 
-async def drive_awaited(steps: Steps[Answer]) -> Answer:
+async def drive_awaited(steps: Steps[Result]) -> Result:
     """Run the steps in the current event loop and return their result."""
     try:
         step = next(steps)
@@ -248,7 +250,7 @@ async def drive_awaited(steps: Steps[Answer]) -> Answer:
                 await asyncio.sleep(step)
                 step = next(steps)
     except StopIteration as end:
-        answer: Answer = end.value
-        return answer
+        result: Result = end.value
+        return result
     finally:
         steps.close()

@@ -34,12 +34,12 @@ def schedule_for(row: Row, prefix: str) -> Schedule:
     entry, start = row.entry, row.start_time
     if isinstance(entry.when, datetime):
         once = replace(entry, when=1)  # any interval, since only the other fields are kept
-        return _at(schedule_of(once, prefix, row.zone), _ms(max(entry.when, start or entry.when)))
+        return _once_at(schedule_of(once, prefix, row.zone), _ms(max(entry.when, start or entry.when)))
     recurring = checked(schedule_of(entry, prefix, row.zone))
     if start is not None and (row.last_run_at is None or row.last_run_at < start):
-        return _at(recurring, _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1))
+        return _once_at(recurring, _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1))
     if row.is_one_off:
-        return _at(recurring, _first_after(recurring, _ms(row.changed)))
+        return _once_at(recurring, _first_after(recurring, _ms(row.changed)))
     return recurring
 
 
@@ -50,7 +50,7 @@ def _first_after(schedule: Schedule, time_ms: int) -> int:
     return first
 
 
-def _at(schedule: Schedule, time_ms: int) -> Schedule:
+def _once_at(schedule: Schedule, time_ms: int) -> Schedule:
     return checked(replace(schedule, cron="", every_ms=0, at_ms=time_ms))
 
 

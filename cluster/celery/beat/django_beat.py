@@ -17,7 +17,7 @@ from typing import Any
 from quorate.cluster.celery import alias
 from quorate.cluster.celery.beat.beat_rows import Row, schedule_for
 from quorate.cluster.celery.beat.schedules import Entry, crontab, prefix_of, when
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
 from quorate.cluster.celery.publishing.submits import Application
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -30,7 +30,7 @@ SYNC_TIMEOUT_S = 60.0
 ROWS = "db:"  # follows the application's prefix in the schedule names of rows
 NAME_CHARS = 120  # of a row's name, so that the schedule's name stays within its limit
 BUILT_IN = "celery."  # Celery's own tasks, such as celery.backend_cleanup, have nothing to do here
-NEEDS_ALIAS = f"django-celery-beat needs the import alias; {alias.HOW}"
+NEEDS_ALIAS = f"django-celery-beat needs the import alias; {alias.INSTALL_HINT}"
 OTHER_SCHEDULER = "use beat_schedule, or the DatabaseScheduler of django-celery-beat"
 
 _log = logging.getLogger("celery.beat")
@@ -47,7 +47,7 @@ def is_used(app: Application) -> bool:
     if is_configured(app) and alias.is_installed():
         return True
     if app.conf.get("beat_scheduler"):
-        tell(f"the setting beat_scheduler is ignored: {NEEDS_ALIAS if is_configured(app) else OTHER_SCHEDULER}")
+        warn_once(f"the setting beat_scheduler is ignored: {NEEDS_ALIAS if is_configured(app) else OTHER_SCHEDULER}")
     return False
 
 
@@ -93,37 +93,37 @@ class DatabaseSchedules:
             _log.error("The schedules of django-celery-beat were not synchronized: %s", error)
 
     def _sync(self) -> None:
-        calls = self._app.connection.client.schedules
-        stale = {one.name: one for one in calls.list(coming=0) if one.name.startswith(self.prefix)}
+        schedules = self._app.connection.client.schedules
+        stale = {one.name: one for one in schedules.list(coming=0) if one.name.startswith(self.prefix)}
         rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=BUILT_IN)
         for row in rows.select_related("interval", "crontab", "clocked"):
             try:
-                wanted = self._wanted(row, stale.get(self.prefix + _name(row)))
-                if wanted is not None and not _is_same(wanted, stale.get(wanted.name)):
-                    calls.add_made(wanted, replace=True)
+                desired = self._desired_schedule(row, stale.get(self.prefix + _name(row)))
+                if desired is not None and not _is_same(desired, stale.get(desired.name)):
+                    schedules.add_made(desired, replace=True)
             except (Refused, ValueError, TypeError, OverflowError) as error:  # must not hold up the other rows
                 self._report(row, error)
             else:
-                stale.pop(wanted.name if wanted else "", None)
+                stale.pop(desired.name if desired else "", None)
         for name in stale:
-            calls.remove(name)
+            schedules.remove(name)
 
-    def _wanted(self, row: Any, current: ScheduleView | None) -> Schedule | None:
+    def _desired_schedule(self, row: Any, current: ScheduleView | None) -> Schedule | None:
         """Record a new firing of `current` in the row. Return the row's schedule, or disable a row that has ended."""
-        wanted = schedule_for(self._read(row), self.prefix)
+        desired = schedule_for(self._read(row), self.prefix)
         changes: dict[str, Any] = {}
-        if current is not None and _has_fired(current, wanted, _aware(row.last_run_at)):
+        if current is not None and _has_fired(current, desired, _aware(row.last_run_at)):
             row.last_run_at = _for_database(datetime.fromtimestamp(current.last_ms / 1000, UTC))
             row.total_run_count = max(row.total_run_count + 1, current.fired)
             changes = {"last_run_at": row.last_run_at, "total_run_count": row.total_run_count}
-            wanted = schedule_for(self._read(row), self.prefix)
+            desired = schedule_for(self._read(row), self.prefix)
         expires = _aware(row.expires)
         if (row.one_off and row.total_run_count) or (expires is not None and expires <= datetime.now(UTC)):
             changes |= {"enabled": False, "last_run_at": None} | ({"total_run_count": 0} if row.one_off else {})
         # Not `save`, which would undo a concurrent edit and move `date_changed`.
         if changes and not type(row).objects.filter(pk=row.pk, date_changed=row.date_changed).update(**changes):
             return current  # the row was edited meanwhile, so the next run decides
-        return None if "enabled" in changes else wanted
+        return None if "enabled" in changes else desired
 
     def _read(self, row: Any) -> Row:
         loads = import_module("kombu.utils.json").loads
@@ -131,7 +131,7 @@ class DatabaseSchedules:
         if not isinstance(args, list) or not isinstance(kwargs, dict):
             raise Refused("args must be a JSON array, and kwargs a JSON object")
         if loads(row.headers or "{}"):
-            tell(f"schedule {row.name!r}: the option headers is ignored")
+            warn_once(f"schedule {row.name!r}: the option headers is ignored")
         stored = dump_call(StoredCall(args, kwargs), is_json=True)
         options = {"priority": row.priority, "expires": row.expire_seconds}
         is_zoned = row.crontab is not None and getattr(_settings(), "DJANGO_CELERY_BEAT_TZ_AWARE", True)
@@ -167,9 +167,9 @@ def _when(row: Any) -> object:
     raise Refused("only interval, crontab and clocked schedules are supported")
 
 
-def _stored_when(given: object, zone: str) -> dict[str, Any]:
-    """Return the schedule field of a row for `given`. Equal schedule rows are shared, but need not be unique."""
-    options, values = when(given, zone), dict[str, Any]()
+def _stored_when(schedule: object, zone: str) -> dict[str, Any]:
+    """Return the schedule field of a row for `schedule`. Equal schedule rows are shared, but need not be unique."""
+    options, values = when(schedule, zone), dict[str, Any]()
     if "cron" in options:
         names = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
         field, model = "crontab", _models().CrontabSchedule
@@ -181,22 +181,22 @@ def _stored_when(given: object, zone: str) -> dict[str, Any]:
     return {field: model.objects.filter(**values).first() or model.objects.create(**values)}
 
 
-def _has_fired(current: ScheduleView, wanted: Schedule, recorded: datetime | None) -> bool:
+def _has_fired(current: ScheduleView, desired: Schedule, recorded: datetime | None) -> bool:
     """Return whether the row's schedule has a new firing. That of a row's earlier one-time schedule does not count."""
     is_new = current.last_ms not in (0, recorded and round(recorded.timestamp() * 1000))
-    return is_new and wanted.at_ms in (0, current.last_ms)
+    return is_new and desired.at_ms in (0, current.last_ms)
 
 
-def _is_same(wanted: Schedule, current: ScheduleView | None) -> bool:
-    return all(getattr(current, one.name, None) == getattr(wanted, one.name) for one in fields(Schedule))
+def _is_same(desired: Schedule, current: ScheduleView | None) -> bool:
+    return all(getattr(current, field.name, None) == getattr(desired, field.name) for field in fields(Schedule))
 
 
-def _aware(moment: datetime | None) -> Any:
-    return moment and import_module("django_celery_beat.utils").make_aware(moment).astimezone(UTC)
+def _aware(time: datetime | None) -> Any:
+    return time and import_module("django_celery_beat.utils").make_aware(time).astimezone(UTC)
 
 
-def _for_database(moment: datetime) -> Any:
-    return moment if _settings().USE_TZ else import_module("django.utils.timezone").make_naive(moment)
+def _for_database(time: datetime) -> Any:
+    return time if _settings().USE_TZ else import_module("django.utils.timezone").make_naive(time)
 
 
 def _settings() -> Any:

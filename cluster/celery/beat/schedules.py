@@ -36,15 +36,17 @@ class Field(NamedTuple):
     name: str
     first: int
     last: int
-    words: tuple[str, ...] = ()
+    value_names: tuple[str, ...] = ()
 
     def numbers(self, spec: Spec) -> frozenset[int]:
         """Return the values that `spec` matches. Raises `Refused`."""
         if isinstance(spec, int):
             spec = (spec,)
-        found = {one for part in spec.split(",") for one in self._part(part)} if isinstance(spec, str) else set(spec)
-        if not found or not all(type(one) is int and self.first <= one <= self.last for one in found):
-            raise self._wrong(spec)
+        found = (
+            {number for part in spec.split(",") for number in self._part(part)} if isinstance(spec, str) else set(spec)
+        )
+        if not found or not all(type(number) is int and self.first <= number <= self.last for number in found):
+            raise self._invalid(spec)
         return frozenset(found)
 
     def text(self, spec: Spec) -> str:
@@ -55,8 +57,8 @@ class Field(NamedTuple):
             step = found[1] - found[0]
             if found == list(everything[::step]):
                 return "*" if step == 1 else f"*/{step}"
-        starts = [found[0], *(later for sooner, later in pairwise(found) if later != sooner + 1)]
-        ends = [*(sooner for sooner, later in pairwise(found) if later != sooner + 1), found[-1]]
+        starts = [found[0], *(later for earlier, later in pairwise(found) if later != earlier + 1)]
+        ends = [*(earlier for earlier, later in pairwise(found) if later != earlier + 1), found[-1]]
         return ",".join(f"{a}" if a == b else f"{a}-{b}" for a, b in zip(starts, ends, strict=True))
 
     def _part(self, part: str) -> Iterable[int]:
@@ -71,20 +73,21 @@ class Field(NamedTuple):
             chosen = (
                 list(range(begin, end + 1))
                 if begin <= end
-                else [one for one in everything if one >= begin] + [one for one in everything if one <= end]
+                else [number for number in everything if number >= begin]
+                + [number for number in everything if number <= end]
             )
         if slash and not (step.isdecimal() and int(step)):
-            raise self._wrong(part)
+            raise self._invalid(part)
         return chosen[:: int(step)] if slash else chosen
 
     def _number(self, text: str, part: str) -> int:
         if text.isdecimal():
             return int(text)
-        if text[:3].lower() in self.words:
-            return self.words.index(text[:3].lower()) + self.first
-        raise self._wrong(part)
+        if text[:3].lower() in self.value_names:
+            return self.value_names.index(text[:3].lower()) + self.first
+        raise self._invalid(part)
 
-    def _wrong(self, spec: object) -> Refused:
+    def _invalid(self, spec: object) -> Refused:
         return InvalidSchedule(
             f"crontab: {self.name}={spec!r} is invalid; use numbers from {self.first} to {self.last}, in a form such as *, */2, 1-5 or 1,3"
         )
@@ -176,15 +179,15 @@ class schedule(BaseSchedule):
         return f"<freq: {self.run_every}>"
 
 
-def when(given: object, zone: str) -> ScheduleOptions:
+def when(spec: object, zone: str) -> ScheduleOptions:
     """Translate the `schedule` of an entry. Raises `Refused`."""
-    if isinstance(given, crontab):
-        return {"cron": given.text, "zone": zone}
-    if isinstance(given, int | float | timedelta) and not isinstance(given, bool):
-        given = schedule(given)
-    if isinstance(given, schedule):
-        return {"every_s": given.run_every.total_seconds()}
-    raise Refused(f"schedule {given!r} is not supported; use seconds, a timedelta or quorate.celery.crontab")
+    if isinstance(spec, crontab):
+        return {"cron": spec.text, "zone": zone}
+    if isinstance(spec, int | float | timedelta) and not isinstance(spec, bool):
+        spec = schedule(spec)
+    if isinstance(spec, schedule):
+        return {"every_s": spec.run_every.total_seconds()}
+    raise Refused(f"schedule {spec!r} is not supported; use seconds, a timedelta or quorate.celery.crontab")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -199,18 +202,18 @@ class Entry:
     options: Mapping[str, Any] = field(default_factory=dict)
 
 
-def entry_of(name: str, given: Mapping[str, Any]) -> Entry:
+def entry_of(name: str, definition: Mapping[str, Any]) -> Entry:
     """Read one entry of `beat_schedule`. Raises `Refused`."""
-    if missing := {"task", "schedule"} - given.keys():
+    if missing := {"task", "schedule"} - definition.keys():
         raise Refused(f"beat_schedule[{name!r}] has no {min(missing)!r}; every entry needs a task and a schedule")
-    task = given["task"]
+    task = definition["task"]
     return Entry(
         name=name,
         task=task if isinstance(task, str) else task.name,
-        when=given["schedule"],
-        args=tuple(given.get("args") or ()),
-        kwargs=given.get("kwargs") or {},
-        options=given.get("options") or {},
+        when=definition["schedule"],
+        args=tuple(definition.get("args") or ()),
+        kwargs=definition.get("kwargs") or {},
+        options=definition.get("options") or {},
     )
 
 

@@ -10,7 +10,7 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.loading.pydantic_tasks import with_models
 from quorate.cluster.celery.loading.task_options import handler_options, mentions_retry
 from quorate.cluster.celery.publishing.submits import Application
@@ -47,9 +47,9 @@ def task_class(
     return type(base.__name__, (base,), attributes | {key: value for key, value in options.items() if key != "bind"})
 
 
-def initialize(task: Task, kind: type[Task], function: Callable[..., Any]) -> None:
-    """Make `task` a new instance of `kind`, in place, because modules may already refer to it."""
-    task.__class__ = kind
+def initialize(task: Task, task_type: type[Task], function: Callable[..., Any]) -> None:
+    """Make `task` a new instance of `task_type`, in place, because modules may already refer to it."""
+    task.__class__ = task_type
     vars(task).pop("run", None)  # a wrapper that the previous class installed
     vars(task).update(
         __wrapped__=function,
@@ -57,17 +57,17 @@ def initialize(task: Task, kind: type[Task], function: Callable[..., Any]) -> No
         __module__=function.__module__,
         __qualname__=function.__qualname__,
     )
-    kind.__init__(task)
+    task_type.__init__(task)
     task.can_retry = task.can_retry or bool(task.autoretry_for)
 
 
 def declare(task: Task, find: Callable[[], Task]) -> None:
     """Declare the handler of `task`. `find` returns the task that the application has under this name at run time."""
-    found = handler_options(task, task.app.conf.known)
-    for sentence in found.different:
-        tell(sentence)
-    task.may_repeat = found.keywords["guarantee"] == "at-least-once"
-    handler(**found.keywords)(_entry(task, find))
+    options = handler_options(task, task.app.conf.known)
+    for warning in options.warnings:
+        warn_once(warning)
+    task.may_repeat = options.keywords["guarantee"] == "at-least-once"
+    handler(**options.keywords)(_entry(task, find))
     note_function(task, task.name, None)  # lets `Client.submit` accept the task object
 
 
@@ -80,6 +80,6 @@ def _entry(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
     async def awaited_entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
         return await WorkerRun(find(), context, args, kwargs).run_awaited()
 
-    chosen: Callable[..., Any] = awaited_entry if inspect.iscoroutinefunction(task.run) else entry
-    chosen.__module__, chosen.__qualname__ = "quorate.celery", task.name  # stays the same when declared again
-    return chosen
+    function: Callable[..., Any] = awaited_entry if inspect.iscoroutinefunction(task.run) else entry
+    function.__module__, function.__qualname__ = "quorate.celery", task.name  # stays the same when declared again
+    return function

@@ -16,7 +16,7 @@ def import_related(packages: Packages, related: str | None) -> None:
     `packages` defaults to Django's installed apps.
     """
     if packages is None:
-        found: Iterable[str] = [one.name for one in import_module("django.apps").apps.get_app_configs()]
+        found: Iterable[str] = [config.name for config in import_module("django.apps").apps.get_app_configs()]
     else:
         found = packages() if callable(packages) else [packages] if isinstance(packages, str) else packages
     for package in found:

@@ -51,9 +51,9 @@ SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
 
 def add_submodules(package: str) -> None:
     """Make the submodules importable below the module named `package`."""
-    for name, (source, further) in SUBMODULES.items():
+    for name, (source, extra_names) in SUBMODULES.items():
         parent, _, last = f"{package}.{name}".rpartition(".")
         module = source or ModuleType(f"{package}.{name}")
-        vars(module).update(further)
+        vars(module).update(extra_names)
         sys.modules[f"{package}.{name}"] = module
         setattr(sys.modules[parent], last, module)

@@ -23,7 +23,7 @@ CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
 CAP_S = 600.0
 RATE_UNITS_S = {"s": 1, "m": 60, "h": 3600}
 HIGH_FROM, LOW_TO = 7, 2  # thresholds for priorities from 0 to 9, ordered as in RabbitMQ
-QUEUE = "queue= is ignored: a task runs on any node whose --handlers option names its module"
+QUEUE_WARNING = "queue= is ignored: a task runs on any node whose --handlers option names its module"
 
 
 class TaskOptions(Protocol):
@@ -48,21 +48,21 @@ class HandlerOptions(NamedTuple):
     """The keyword arguments for `@handler`, and warnings about differences from Celery."""
 
     keywords: dict[str, Any]
-    different: list[str]
+    warnings: list[str]
 
 
 def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> HandlerOptions:
     """Translate the options of `task`. `setting` returns an application setting by name."""
     soft_s = task.soft_time_limit or setting("task_soft_time_limit")
     hard_s = task.time_limit or setting("task_time_limit")
-    different: list[str] = []
+    warnings: list[str] = []
     if soft_s and hard_s and hard_s - soft_s > CLEANUP_S:
-        different.append(
+        warnings.append(
             f"task {task.name}: the worker is killed {CLEANUP_S:g} s after soft_time_limit, regardless of time_limit; "
             "finish any cleanup within that time"
         )
     if task.queue:
-        different.append(QUEUE)
+        warnings.append(QUEUE_WARNING)
     acks_late = setting("task_acks_late") if task.acks_late is None else task.acks_late
     rate = setting("task_default_rate_limit") if task.rate_limit is None else task.rate_limit
     recycle_after = setting("worker_max_tasks_per_child")
@@ -71,12 +71,14 @@ def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> Handler
             "name": task.name,
             "guarantee": "at-least-once" if acks_late or task.can_retry else "at-most-once",
             "timeout_s": float(soft_s or hard_s) if soft_s or hard_s else None,
-            "retry": _policy(task, has_soft_limit=bool(soft_s), is_kept=_is_kept(task, setting)),
+            "retry": _retry_policy(
+                task, has_soft_limit=bool(soft_s), retries_on_worker_loss=_retries_on_worker_loss(task, setting)
+            ),
             "max_rate": None if setting("worker_disable_rate_limits") else starts_per_s(rate),
             "finishes_when_cancelled": True,
             "recycle_after": int(recycle_after) if recycle_after else None,
         },
-        different,
+        warnings,
     )
 
 
@@ -89,20 +91,22 @@ def starts_per_s(rate_limit: str | float | None) -> float | None:
         raise Refused(f'rate_limit={rate_limit!r} is invalid; give a rate such as "5/s", "10/m" or "100/h"') from None
 
 
-def _is_kept(task: TaskOptions, setting: Callable[[str], Any]) -> bool:
-    own = task.reject_on_worker_lost
-    return bool(setting("task_reject_on_worker_lost") if own is None else own)
+def _retries_on_worker_loss(task: TaskOptions, setting: Callable[[str], Any]) -> bool:
+    task_value = task.reject_on_worker_lost
+    return bool(setting("task_reject_on_worker_lost") if task_value is None else task_value)
 
 
-def _policy(task: TaskOptions, *, has_soft_limit: bool, is_kept: bool) -> Retry:
+def _retry_policy(task: TaskOptions, *, has_soft_limit: bool, retries_on_worker_loss: bool) -> Retry:
     on: dict[Any, Retry | None] = {}
     own_limit = task.retry_kwargs.get("max_retries")
     limit = task.max_retries if own_limit is None else own_limit
     attempts = ATTEMPTS_MAX if limit is None else min(int(limit) + 1, ATTEMPTS_MAX)
-    if has_soft_limit and any(issubclass(TimeLimitExceeded, one) or one is Exception for one in task.autoretry_for):
+    if has_soft_limit and any(
+        issubclass(TimeLimitExceeded, error_type) or error_type is Exception for error_type in task.autoretry_for
+    ):
         base_s = min(float(task.default_retry_delay), CAP_S)
         on[TaskTimedOut] = Retry(max_attempts=attempts, base_s=base_s, cap_s=CAP_S)
-    if is_kept:
+    if retries_on_worker_loss:
         on[TaskDied] = Retry(max_attempts=3)
     return Retry(max_attempts=1, on=on)
 

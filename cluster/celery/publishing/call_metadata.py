@@ -25,14 +25,14 @@ class CallMetadata(NamedTuple):
 
     def encode(self, task: str) -> bytes:
         """Return the stored form, which is empty if nothing is set. Raises `Refused`, which names `task`."""
-        given = {name: value for name, value in self._asdict().items() if value is not None}
+        values = {name: value for name, value in self._asdict().items() if value is not None}
         try:
-            return encode_value(given) if given else b""
+            return encode_value(values) if values else b""
         except PayloadError as error:
             raise Refused(f"the headers of task {task} cannot be serialized: {error}") from None
 
     @classmethod
     def decode(cls, data: bytes) -> CallMetadata:
         """Read the stored form. Fields that a newer version added are skipped. Raises `PayloadError`."""
-        given = decode_value(data) if data else None
-        return cls(*map(given.get, cls._fields)) if isinstance(given, dict) else cls()
+        values = decode_value(data) if data else None
+        return cls(*map(values.get, cls._fields)) if isinstance(values, dict) else cls()

@@ -9,20 +9,20 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
-from quorate.cluster.celery.loading.task_options import QUEUE, priority_name
+from quorate.cluster.celery.loading.task_options import QUEUE_WARNING, priority_name
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.task_ids import key_of
 from quorate.cluster.client.new_tasks import TaskOptions
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task_ids import parse_salt
 
-LEAST_S = 0.001  # 0 would mean that the task never expires
-NEXT = "submit the next task at the end of the previous one, with next_task.delay(value)"
+MIN_EXPIRY_S = 0.001  # 0 would mean that the task never expires
+CHAIN_ADVICE = "submit the next task at the end of the previous one, with next_task.delay(value)"
 REFUSED = {
-    "link": NEXT,
+    "link": CHAIN_ADVICE,
     "link_error": "catch the exception in the task and submit the error handler there",
     "chord": "wait for the group with group(...)().get(), then submit the final task",
-    "chain": NEXT,
+    "chain": CHAIN_ADVICE,
 }
 IGNORED = {
     "soft_time_limit": "set it on the task, with @app.task(soft_time_limit=...)",
@@ -30,41 +30,40 @@ IGNORED = {
 }
 
 
-class Submit(NamedTuple):
+class TranslatedOptions(NamedTuple):
     options: TaskOptions
     metadata: CallMetadata
-    different: list[str]
+    warnings: list[str]
 
 
-def submit_options(name: str, given: Mapping[str, Any], now: datetime) -> Submit:
-    """Translate the options `given` for the task `name`. Raises `Refused` for an unsupported option."""
-    options = TaskOptions(priority=priority_name(given.get("priority")))
+def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) -> TranslatedOptions:
+    """Translate the options `celery_options` for the task `name`. Raises `Refused` for an unsupported option."""
+    options = TaskOptions(priority=priority_name(celery_options.get("priority")))
     eta = expires = None
-    if countdown := given.get("countdown"):
+    if countdown := celery_options.get("countdown"):
         options["delay_s"] = max(0.0, float(countdown))
         eta = _after(now, countdown)
-    elif given.get("eta") is not None:
-        options["at"] = eta = aware(given["eta"])
-    if (limit := given.get("expires")) is not None:
+    elif celery_options.get("eta") is not None:
+        options["at"] = eta = aware(celery_options["eta"])
+    if (limit := celery_options.get("expires")) is not None:
         expires = aware(limit) if isinstance(limit, datetime | str) else _after(now, limit)
-        options["expires_s"] = max(
-            LEAST_S, (expires - max(now, eta or now)).total_seconds()
-        )  # counted from the due time
-    if (task_id := given.get("task_id")) is not None:
+        # `expires_s` counts from the due time.
+        options["expires_s"] = max(MIN_EXPIRY_S, (expires - max(now, eta or now)).total_seconds())
+    if (task_id := celery_options.get("task_id")) is not None:
         options["key"] = key_of(task_id)
     metadata = CallMetadata(
-        root_id=given.get("root_id"),
-        parent_id=given.get("parent_id"),
+        root_id=celery_options.get("root_id"),
+        parent_id=celery_options.get("parent_id"),
         eta=None if eta is None else eta.isoformat(),
         expires=None if expires is None else expires.isoformat(),
-        ignore_result=given.get("ignore_result"),
-        headers=given.get("headers") or None,
-        is_expired=options.get("expires_s") == LEAST_S or None,
-        priority=given.get("priority"),
-        queue=queue if isinstance(queue := given.get("queue"), str) else None,
-        salt=given.get("salt") if task_id is None else parse_salt(str(task_id)),
+        ignore_result=celery_options.get("ignore_result"),
+        headers=celery_options.get("headers") or None,
+        is_expired=options.get("expires_s") == MIN_EXPIRY_S or None,
+        priority=celery_options.get("priority"),
+        queue=queue if isinstance(queue := celery_options.get("queue"), str) else None,
+        salt=celery_options.get("salt") if task_id is None else parse_salt(str(task_id)),
     )
-    return Submit(options, metadata, unused_options(name, given))
+    return TranslatedOptions(options, metadata, unused_options(name, celery_options))
 
 
 def _after(now: datetime, seconds: float) -> datetime:
@@ -74,17 +73,17 @@ def _after(now: datetime, seconds: float) -> datetime:
         raise Refused(f"countdown or expires is {seconds!r}; give a number of seconds of at most 400 days") from None
 
 
-def unused_options(name: str, given: Mapping[str, Any]) -> list[str]:
+def unused_options(name: str, celery_options: Mapping[str, Any]) -> list[str]:
     """Return a warning for each option that is ignored. Raises `Refused` for an option that must not be ignored."""
-    different = []
-    for option, value in given.items():
+    warnings = []
+    for option, value in celery_options.items():
         if option in REFUSED and value:
             raise Refused(f"task {name}: {option}= is not supported; {REFUSED[option]}")
         if option == "queue" and value:
-            different.append(QUEUE)
+            warnings.append(QUEUE_WARNING)
         elif option in IGNORED and value:
-            different.append(f"{option}= is ignored on a single call; {IGNORED[option]}")
-    return different
+            warnings.append(f"{option}= is ignored on a single call; {IGNORED[option]}")
+    return warnings
 
 
 def aware(moment: datetime | str) -> datetime:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, tzinfo
 from typing import Any, NoReturn, Protocol
 
 from quorate.cluster.celery.connection import Connection
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.exceptions import Retry
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
@@ -54,29 +54,29 @@ def new_task(
     """Return the task to submit. Raises `Refused` for unserializable arguments and for unsupported options."""
     parent = parent_request()
     inherited = {} if parent is None else {"root_id": parent.root_id, "parent_id": parent.id}
-    given = {option: value for option, value in options.items() if value is not None or option == "priority"}
+    explicit = {option: value for option, value in options.items() if value is not None or option == "priority"}
     defaults = {"priority": app.conf.task_default_priority, "salt": new_salt(app.conf)}
-    found = submit_options(name, {**defaults, **inherited, **given}, datetime.now(UTC))
-    for sentence in found.different:
-        tell(sentence)
+    translated = submit_options(name, {**defaults, **inherited, **explicit}, datetime.now(UTC))
+    for warning in translated.warnings:
+        warn_once(warning)
     call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0)
-    task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **found.options)
-    return replace(task, metadata=found.metadata.encode(name))
+    task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **translated.options)
+    return replace(task, metadata=translated.metadata.encode(name))
 
 
 def submit(app: Application, task: NewTask) -> AsyncResult:
-    (task,) = _announced(app, [task])
-    return _published(app, task, app.connection.client.submit_call(task).key)
+    (task,) = _before_publish(app, [task])
+    return _after_publish(app, task, app.connection.client.submit_call(task).key)
 
 
 def submit_all(app: Application, tasks: list[NewTask]) -> list[AsyncResult]:
     """Submit the tasks in one request."""
-    tasks = _announced(app, tasks)
+    tasks = _before_publish(app, tasks)
     answers = accepted(app.connection.client.submit_tasks(tasks))
-    return [_published(app, task, answer.key) for task, answer in zip(tasks, answers, strict=True)]
+    return [_after_publish(app, task, answer.key) for task, answer in zip(tasks, answers, strict=True)]
 
 
-def _announced(app: Application, tasks: list[NewTask]) -> list[NewTask]:
+def _before_publish(app: Application, tasks: list[NewTask]) -> list[NewTask]:
     """Send `before_task_publish`. Its receivers expect the task's ID, so keys are reserved if there are any."""
     if not signals.before_task_publish.receivers:
         return tasks
@@ -85,7 +85,7 @@ def _announced(app: Application, tasks: list[NewTask]) -> list[NewTask]:
     return [publish_signals.before_publish(task, task.key or next(keys), app.conf) for task in tasks]
 
 
-def _published(app: Application, task: NewTask, key: int) -> AsyncResult:
+def _after_publish(app: Application, task: NewTask, key: int) -> AsyncResult:
     publish_signals.after_publish(task, key, app.conf)
     return AsyncResult(id_of(key, CallMetadata.decode(task.metadata).salt, app.conf), connection=app.connection)
 

@@ -15,7 +15,7 @@ from quorate.executor import Context
 ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "reply_to", "timelimit")
 
 
-class AskedRetry(NamedTuple):
+class RetryCall(NamedTuple):
     """One call of `self.retry()`.
 
     `is_additional` means that it was given new arguments and `throw=False`, so the current run continues.
@@ -49,11 +49,11 @@ class Request:
     context: Context | None = None
     delivery_info: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, Any] = field(default_factory=dict)
-    around: Request | None = None  # the request of the task that called this one in the same thread
-    has_begun: bool = False  # a custom `__call__` has reached the task's function
-    asked_retries: list[AskedRetry] = field(default_factory=list)
+    outer_request: Request | None = None  # the request of the task that called this one in the same thread
+    has_entered_run: bool = False  # a custom `__call__` has reached the task's function
+    retry_calls: list[RetryCall] = field(default_factory=list)
     owner: Any = None  # the task
-    told: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call
+    last_state_update: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call
 
     @property
     def called_directly(self) -> bool:
@@ -91,7 +91,7 @@ _running: ContextVar[Request | None] = ContextVar("quorate_celery_request", defa
 
 @contextmanager
 def running(request: Request) -> Iterator[None]:
-    request.around = _running.get()
+    request.outer_request = _running.get()
     token = _running.set(request)
     try:
         yield
@@ -103,7 +103,7 @@ def request_of(task: str) -> Request:
     """Return the request of the innermost run of this task, or an empty request if it is not running."""
     found = _running.get()
     while found is not None and found.task != task:
-        found = found.around
+        found = found.outer_request
     return Request(task=task) if found is None else found
 
 
@@ -111,7 +111,7 @@ def parent_request() -> Request | None:
     """Return the request of the innermost running task that was not called as a plain function."""
     found = _running.get()
     while found is not None and found.called_directly:
-        found = found.around
+        found = found.outer_request
     return found
 
 

@@ -18,22 +18,22 @@ class Backoff(Protocol):
     retry_jitter: bool
 
 
-class Asked(NamedTuple):
+class RetryDelay(NamedTuple):
     """The delay that was passed to `self.retry()`."""
 
     countdown: float | None
     eta: datetime | None
 
 
-def is_over(retries: int, max_retries: int | None) -> bool:
+def is_exhausted(retries: int, max_retries: int | None) -> bool:
     """Return whether a task that has been retried `retries` times has no retry left. None means no limit."""
     return max_retries is not None and retries + 1 > max_retries
 
 
-def wait_s(asked: Asked, default_s: float, now: datetime) -> float:
-    if asked.eta is not None and not asked.countdown:
-        return max(0.0, (aware(asked.eta) - now).total_seconds())
-    return max(0.0, float(default_s if asked.countdown is None else asked.countdown))
+def wait_s(delay: RetryDelay, default_s: float, now: datetime) -> float:
+    if delay.eta is not None and not delay.countdown:
+        return max(0.0, (aware(delay.eta) - now).total_seconds())
+    return max(0.0, float(default_s if delay.countdown is None else delay.countdown))
 
 
 def backoff_s(task: Backoff, retries: int, random_to: Callable[[int], int]) -> float | None:
@@ -41,8 +41,8 @@ def backoff_s(task: Backoff, retries: int, random_to: Callable[[int], int]) -> f
     if not task.retry_backoff:
         return None
     factor = int(max(1.0, float(task.retry_backoff)))
-    ceiling = min(int(task.retry_backoff_max), factor * 2 ** min(retries, 60))
-    return float(random_to(ceiling) if task.retry_jitter else ceiling)
+    max_delay = min(int(task.retry_backoff_max), factor * 2 ** min(retries, 60))
+    return float(random_to(max_delay) if task.retry_jitter else max_delay)
 
 
 def retry_arguments(
@@ -55,9 +55,9 @@ def retry_arguments(
     positional = list(current[0] if args is None else args)
     named = dict(current[1] if kwargs is None else kwargs)
     if (args is None) != (kwargs is None):
-        for place, parameter in enumerate(list(signature.parameters.values())[: len(positional)]):
+        for index, parameter in enumerate(list(signature.parameters.values())[: len(positional)]):
             if parameter.kind is parameter.POSITIONAL_OR_KEYWORD and parameter.name in named:
                 value = named.pop(parameter.name)
                 if args is None:
-                    positional[place] = value
+                    positional[index] = value
     return positional, named

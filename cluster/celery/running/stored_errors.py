@@ -66,11 +66,11 @@ def raised_by(dead: TaskDead) -> BaseException:
     """Return the exception that the task raised, or `dead` itself if the exception cannot be rebuilt."""
     if dead.was(TaskTimedOut) and dead.was(exceptions.TimeLimitExceeded):
         return TimeLimitExceeded(str(dead).partition("\n")[0])
-    kind = _imported_class(dead.classes[0]) if dead.classes else None
-    if kind is None:
+    error_class = _imported_class(dead.classes[0]) if dead.classes else None
+    if error_class is None:
         return dead
     try:
-        return kind(*_arguments(str(dead), kind.__name__))
+        return error_class(*_arguments(str(dead), error_class.__name__))
     except Exception:  # its constructor takes other arguments than it passes to `Exception`
         return dead
 

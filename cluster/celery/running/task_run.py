@@ -69,7 +69,7 @@ def run(task: Hooks, request: Request) -> Any:
     """Run the task and return its value. Raises the task's exception, or `Retry`."""
     with running(request), _Attempt(task, request) as attempt:
         try:
-            task.before_start(*attempt.of)
+            task.before_start(*attempt.hook_args)
             value = running_to_end(task.callee, is_async=False)(*request.args, **request.kwargs)
         except (Exception, TimeLimitExceeded) as error:
             return attempt.failed(error)
@@ -80,7 +80,7 @@ async def run_awaited(task: Hooks, request: Request) -> Any:
     """Like `run`, for a coroutine function."""
     with running(request), _Attempt(task, request) as attempt:
         try:
-            task.before_start(*attempt.of)
+            task.before_start(*attempt.hook_args)
             value = await running_to_end(task.callee, is_async=True)(*request.args, **request.kwargs)
         except (Exception, TimeLimitExceeded) as error:
             return attempt.failed(error)
@@ -94,7 +94,7 @@ class _Attempt:
         self._task, self._request = task, request
         self._started_s, self._value = time.monotonic(), None
         self._call = {"task_id": request.id, "args": request.args, "kwargs": request.kwargs}
-        self.of = (request.id or "", request.args, request.kwargs)
+        self.hook_args = (request.id or "", request.args, request.kwargs)
 
     def __enter__(self) -> _Attempt:
         signals.task_prerun.send(self._task, task=self._task, **self._call)
@@ -110,32 +110,32 @@ class _Attempt:
         signals.task_postrun.send(task, task=task, retval=retval, state=_state_after(error), **self._call)
 
     def succeeded(self, value: Any) -> Any:
-        if (again := self._settle_retries(value)) is not None:
-            self._retry(again)
+        if (retry := self._resolve_retries(value)) is not None:
+            self._retry(retry)
         self._value, runtime = value, time.monotonic() - self._started_s
-        self._after_outcome(self._task.on_success, value, *self.of)
+        self._after_outcome(self._task.on_success, value, *self.hook_args)
         signals.task_success.send(self._task, result=value, runtime=runtime)
-        self._after_outcome(self._task.after_return, states.SUCCESS, value, *self.of, None)
+        self._after_outcome(self._task.after_return, states.SUCCESS, value, *self.hook_args, None)
         return value
 
     def failed(self, error: BaseException) -> None:
         """Raise the exception that ends the run. Must be called while `error` is being handled."""
         final = self._after_autoretry(error)
-        final = self._settle_retries(final) or final
+        final = self._resolve_retries(final) or final
         if isinstance(final, RetryLater):
             self._retry(final)
         if not isinstance(final, Ignore | Reject):
             info = ExceptionInfo.of(final)
-            self._task.on_failure(final, *self.of, info)
+            self._task.on_failure(final, *self.hook_args, info)
             signals.task_failure.send(self._task, exception=final, traceback=info.tb, einfo=info, **self._call)
-            self._after_outcome(self._task.after_return, states.FAILURE, final, *self.of, info)
+            self._after_outcome(self._task.after_return, states.FAILURE, final, *self.hook_args, info)
         raise final
 
-    def _retry(self, again: RetryLater) -> None:
-        info = ExceptionInfo.of(again)
-        self._task.on_retry(getattr(again, "exc", None) or again, *self.of, info)
-        signals.task_retry.send(self._task, request=self._request, reason=again, einfo=info)
-        raise again
+    def _retry(self, retry: RetryLater) -> None:
+        info = ExceptionInfo.of(retry)
+        self._task.on_retry(getattr(retry, "exc", None) or retry, *self.hook_args, info)
+        signals.task_retry.send(self._task, request=self._request, reason=retry, einfo=info)
+        raise retry
 
     def _after_outcome(self, hook: Callable[..., None], *arguments: Any) -> None:
         """Call a hook whose failure does not change the outcome of the task, as in a Celery worker."""
@@ -146,20 +146,22 @@ class _Attempt:
                 raise
             _log.exception("A hook of task %s[%s] raised an exception", self._request.task, self._request.id)
 
-    def _settle_retries(self, outcome: object) -> Retry | None:
+    def _resolve_retries(self, outcome: object) -> Retry | None:
         """Return the retry that continues this task, and submit any others as separate tasks.
 
         Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the
         exception.
         """
-        asked = self._request.asked_retries
-        own = next((one.retry for one in reversed(asked) if not one.is_additional), None)
-        own = outcome if isinstance(outcome, Retry) else own
-        for other, is_additional in asked:
-            is_repeated = own is not None and other.next_arguments == own.next_arguments and not is_additional
-            if other is not own and not is_repeated:
+        retry_calls = self._request.retry_calls
+        continuing = next((call.retry for call in reversed(retry_calls) if not call.is_additional), None)
+        continuing = outcome if isinstance(outcome, Retry) else continuing
+        for other, is_additional in retry_calls:
+            is_repeated = (
+                continuing is not None and other.next_arguments == continuing.next_arguments and not is_additional
+            )
+            if other is not continuing and not is_repeated:
                 submit_retry(self._task.app, self._request, other, self._task.priority)
-        return own
+        return continuing
 
     def _after_autoretry(self, error: BaseException) -> BaseException:
         """Return `Retry` if `autoretry_for` covers `error` and retries are left; otherwise the exception to raise."""
@@ -168,13 +170,13 @@ class _Attempt:
         if isinstance(error, excluded) or not isinstance(error, tuple(task.autoretry_for or ())):
             return error
         options = dict(task.retry_kwargs)
-        countdown = backoff_s(task, self._request.retries, lambda most: randint(0, most))
+        countdown = backoff_s(task, self._request.retries, lambda upper: randint(0, upper))
         if countdown is not None:
             options["countdown"] = countdown
         try:
             return task.retry(exc=error, throw=False, **options)
-        except Exception as last:
-            return last
+        except Exception as exhausted:
+            return exhausted
 
 
 def _state_after(error: BaseException | None) -> str:

@@ -96,7 +96,7 @@ class WorkerRun:
         if isinstance(error, Reject) and error.requeue:
             raise self._requeued(error)
         if isinstance(error, Ignore):
-            state, meta = self._request.told
+            state, meta = self._request.last_state_update
             if state != states.FAILURE:
                 return self._stored(state or states.PENDING, meta)
             error = meta if isinstance(meta, Exception) else TaskError(str(meta))
@@ -105,18 +105,17 @@ class WorkerRun:
         raise error
 
     def _requeued(self, rejection: Reject) -> Retry:
-        again = Retry(f"rejected: {rejection.reason}")
+        retry = Retry(f"rejected: {rejection.reason}")
         if self._arguments is not None:
             args, kwargs = decode_arguments(self._arguments)
             with suppress(PayloadError):  # no room for the flag: the task is requeued without it
-                again.next_arguments = encode_arguments(args, {**kwargs, REDELIVERED: True})
-        return again
+                retry.next_arguments = encode_arguments(args, {**kwargs, REDELIVERED: True})
+        return retry
 
     def _stored(self, state: str, value: Any) -> Any:
         result = StoredResult(state, value)
         try:
             return dump_result(result, is_json=self._task.app.conf.result_serializer == "json")
-        except (
-            Exception
-        ):  # from the value's own code. The task has had its effect, so the worker reports an unusable result
+        except Exception:
+            # Raised by the value's own code. The task has had its effect, so the worker reports an unusable result.
             return value

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Any, NamedTuple
 
-from quorate.cluster.celery.differences import tell
+from quorate.cluster.celery.differences import warn_once
 
 Receiver = Callable[..., Any]
 
@@ -59,7 +59,7 @@ class Signal:
         if receiver is None:
             return partial(self.connect, sender=sender, dispatch_uid=dispatch_uid)
         if self._difference:
-            tell(f"the signal {self.name} {self._difference}")
+            warn_once(f"the signal {self.name} {self._difference}")
         identity = dispatch_uid or receiver
         with self._lock:
             if self._without(identity, sender) == self.receivers:
@@ -79,14 +79,16 @@ class Signal:
             return before != self.receivers
 
     def _without(self, identity: object, sender: object) -> tuple[_Connected, ...]:
-        return tuple(one for one in self.receivers if (one.identity, one.sender) != (identity, sender))
+        return tuple(
+            connected for connected in self.receivers if (connected.identity, connected.sender) != (identity, sender)
+        )
 
     def send(self, sender: object, **named: Any) -> list[tuple[Receiver, Any]]:
         """Call the receivers, and return each with its value or its exception. Exceptions are logged, not raised."""
         return [
-            (one.receiver, self._call(one.receiver, sender, named))
-            for one in self.receivers
-            if one.sender is None or _behind_proxy(one.sender) == _behind_proxy(sender)
+            (connected.receiver, self._call(connected.receiver, sender, named))
+            for connected in self.receivers
+            if connected.sender is None or _behind_proxy(connected.sender) == _behind_proxy(sender)
         ]
 
     send_robust = send

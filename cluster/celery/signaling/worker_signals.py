@@ -65,12 +65,12 @@ def _set_up_logging() -> None:
             raise response
     if responses:
         return
-    root, of_tasks = logging.getLogger(), logging.getLogger(logs.PARENT)
+    root, task_logger = logging.getLogger(), logging.getLogger(logs.PARENT)
     if signals.after_setup_task_logger.receivers:
         # Receivers expect Celery's separate task logger, and often add the same handler to both loggers.
-        of_tasks.handlers, of_tasks.propagate = of_tasks.handlers or list(root.handlers), False
+        task_logger.handlers, task_logger.propagate = task_logger.handlers or list(root.handlers), False
     signals.after_setup_logger.send(None, logger=root, format=FORMAT, **options)
-    signals.after_setup_task_logger.send(None, logger=of_tasks, format=TASK_FORMAT, **options)
+    signals.after_setup_task_logger.send(None, logger=task_logger, format=TASK_FORMAT, **options)
 
 
 def _ready_marker(application: str) -> Path:

@@ -16,7 +16,7 @@ from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import JsonOption, local_time, reporting_errors
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.outbox.database import connector, what_failed
+from quorate.cluster.outbox.database import connector, describe_error
 from quorate.cluster.outbox.outbox import Outbox
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxTable
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -140,4 +140,4 @@ def _connected(database: str, table: str) -> Generator[Any, None, None]:
     except Exception as error:
         if not any(base.__name__ == "Error" for base in type(error).__mro__):  # base class of driver errors (PEP 249)
             raise
-        raise Unavailable(f"database error: {what_failed(error, table)}") from None
+        raise Unavailable(f"database error: {describe_error(error, table)}") from None

@@ -26,7 +26,7 @@ from quorate import (
     WaitTimeout,
     handler,
 )
-from quorate.cluster.testing.task_runs import LOOK_S, drive
+from quorate.cluster.testing.task_runs import POLL_S, drive
 from quorate.testing import AsyncMemoryClient, MemoryClient, SubmittedTask, in_memory
 
 pytestmark = pytest.mark.unit
@@ -250,10 +250,10 @@ def test_a_task_that_another_thread_is_about_to_start_is_waited_for(recorded: Me
     handle, runs = recorded.submit("memory_meets", 1), recorded.cluster.runs
     recorded.at_once = True
     taken = runs.take_due()  # as by a submit in another thread
-    waiting = runs.awaited([handle.key], WITHIN_S)
-    assert next(waiting, None) == LOOK_S
+    waiting = runs.wait_for([handle.key], WITHIN_S)
+    assert next(waiting, None) == POLL_S
     with ThreadPoolExecutor(1) as pool:
-        running = pool.submit(drive, runs.submitted(taken))
+        running = pool.submit(drive, runs.run_submitted(taken))
         meeting.wait(WITHIN_S)
         running.result(WITHIN_S)
     assert list(waiting) == []

@@ -12,13 +12,13 @@ from quorate.cluster.outbox.outbox_table import (
     FORMAT,
     REFUSALS_MAX,
     ROUND_BYTES_MAX,
-    Kept,
     OutboxRow,
     OutboxTable,
-    fitting,
-    kept,
+    RowUpdate,
     row_values,
+    rows_that_fit,
     task_of,
+    update_after_submit,
 )
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
@@ -40,7 +40,7 @@ GIVEN = {
 
 
 def row(task: NewTask, **changed: Any) -> OutboxRow:
-    values = row_values(task, now_ms=NOW_MS, place=0, chance=1)
+    values = row_values(task, now_ms=NOW_MS, index=0, random_bits=1)
     return OutboxRow(**{**values, "try_ms": 0, "refusals": 0, "error": None, **changed})
 
 
@@ -56,8 +56,8 @@ def test_every_option_of_a_task_is_in_its_row() -> None:
 
 def test_a_row_sorts_after_one_from_a_machine_with_a_faster_clock() -> None:
     task = new_task("ship", [1], order_key="account:7")
-    first = row_values(task, now_ms=NOW_MS + 5000, place=3, chance=9)["id"]
-    assert row_values(task, now_ms=NOW_MS, place=0, chance=1, after=first)["id"] > first
+    first = row_values(task, now_ms=NOW_MS + 5000, index=3, random_bits=9)["id"]
+    assert row_values(task, now_ms=NOW_MS, index=0, random_bits=1, after=first)["id"] > first
 
 
 def test_a_delay_and_an_expiry_count_from_the_submit_however_late_the_relay() -> None:
@@ -75,7 +75,7 @@ def test_a_delay_and_an_expiry_count_from_the_submit_however_late_the_relay() ->
 def test_rows_are_in_the_order_of_their_submits() -> None:
     task = new_task("ship", [1])
     places = [(NOW_MS, 0), (NOW_MS, 1), (NOW_MS, 300), (NOW_MS + 0.01, 0)]
-    ids = [row_values(task, now_ms=at, place=place, chance=9)["id"] for at, place in places]
+    ids = [row_values(task, now_ms=at, index=index, random_bits=9)["id"] for at, index in places]
     assert ids == sorted(ids)
     assert {len(one) for one in ids} == {32}
 
@@ -83,7 +83,7 @@ def test_rows_are_in_the_order_of_their_submits() -> None:
 @pytest.mark.parametrize("changed", [{"format": FORMAT + 1}, {"options": '{"colour": "red"}'}])
 def test_a_row_of_a_later_release_waits_for_its_relay(changed: dict[str, Any]) -> None:
     found = task_of(row(new_task("ship", [1]), **changed), NOW_MS)
-    assert isinstance(found, Kept)
+    assert isinstance(found, RowUpdate)
     assert found.try_ms is not None
     assert "upgrade the relay" in found.error
 
@@ -91,7 +91,7 @@ def test_a_row_of_a_later_release_waits_for_its_relay(changed: dict[str, Any]) -
 @pytest.mark.parametrize("options", ["{", "[]", '{"expires_ms": "soon"}', '{"metadata": "?"}', '{"unsure": 1}'])
 def test_a_row_that_cannot_be_read_is_refused(options: str) -> None:
     found = task_of(row(new_task("ship", [1]), options=options), NOW_MS)
-    assert isinstance(found, Kept)
+    assert isinstance(found, RowUpdate)
     assert found.try_ms is None
 
 
@@ -101,20 +101,22 @@ def test_a_malformed_trace_context_does_not_hold_a_row_back() -> None:
 
 
 def test_what_an_answer_makes_of_a_row() -> None:
-    def after(code: str, refusals: int = 0, retry_after_s: float = 0.0) -> Kept | None:
-        return kept(Submitted(key=7, error="why", code=code, retry_after_s=retry_after_s), refusals, NOW_MS)
+    def after(code: str, refusals: int = 0, retry_after_s: float = 0.0) -> RowUpdate | None:
+        return update_after_submit(
+            Submitted(key=7, error="why", code=code, retry_after_s=retry_after_s), refusals, NOW_MS
+        )
 
-    assert kept(Submitted(key=7), 0, NOW_MS) is None
-    assert after("unavailable", 3) == Kept(int(NOW_MS) + 1000, 3, "why")
-    assert after("resource-exhausted", retry_after_s=9.0) == Kept(int(NOW_MS) + 9000, 0, "why")
-    assert after("unknown-handler", 2) == after("invalid", 2) == Kept(int(NOW_MS) + 4000, 3, "why")
-    assert after("unknown-handler", REFUSALS_MAX - 1) == Kept(None, REFUSALS_MAX, "why")
+    assert update_after_submit(Submitted(key=7), 0, NOW_MS) is None
+    assert after("unavailable", 3) == RowUpdate(int(NOW_MS) + 1000, 3, "why")
+    assert after("resource-exhausted", retry_after_s=9.0) == RowUpdate(int(NOW_MS) + 9000, 0, "why")
+    assert after("unknown-handler", 2) == after("invalid", 2) == RowUpdate(int(NOW_MS) + 4000, 3, "why")
+    assert after("unknown-handler", REFUSALS_MAX - 1) == RowUpdate(None, REFUSALS_MAX, "why")
 
 
 def test_a_round_reads_no_more_than_a_relay_should_hold() -> None:
-    assert fitting([10, 20, 30]) == 3
-    assert fitting([ROUND_BYTES_MAX, 1, 1]) == 1
-    assert fitting([ROUND_BYTES_MAX + 1, 1]) == 1
+    assert rows_that_fit([10, 20, 30]) == 3
+    assert rows_that_fit([ROUND_BYTES_MAX, 1, 1]) == 1
+    assert rows_that_fit([ROUND_BYTES_MAX + 1, 1]) == 1
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a;DROP TABLE b", "a.b.c", "1a", "a\n", 'a"'])
